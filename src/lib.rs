@@ -16,6 +16,8 @@ pub use millstream_broker::{
 pub use millstream_console::{insight, web};
 pub use millstream_control::{consensus, controller, coordinator, membership, metadata, secrets};
 pub use millstream_migration as migration;
+pub use millstream_registry as registry;
+pub use millstream_schemas as schemas;
 pub use millstream_security as security;
 pub use millstream_server as runtime;
 pub use millstream_storage::{log, partition, store, tier, wal};

@@ -7,7 +7,7 @@ use millstream::store::LogQuery;
 use millstream::tier::{
     BackedUpOffsets, BucketDone, BucketError, BucketOp, ClusterBackup, ClusterKeys, EndMarks,
     Heartbeat, Manifest, ObjectVersion, OffsetsVersion, Page, ReaderOutput, RemoteRead,
-    RemoteReader, RemoteSegment, RestoreFence, SegmentMeta, SegmentName,
+    RemoteReader, RemoteSegment, RestoreFence, SchemaIndex, SchemaPiece, SegmentMeta, SegmentName,
 };
 use millstream::types::{LeaderEpoch, Offset, Timestamp, TopicPartition, Uuid};
 
@@ -40,6 +40,8 @@ pub fn objects(data: &[u8]) -> bool {
         || Heartbeat::decode(&object).is_ok()
         || RestoreFence::decode(&object).map(|it| RestoreFence::beyond(it.0)).is_ok()
         || ClusterBackup::decode(&object).is_ok()
+        || SchemaIndex::decode(&object).is_ok()
+        || SchemaPiece::decode(&object, &mut |_| {}).is_ok()
         || EndMarks::decode(&object).is_ok()
         || OffsetsVersion::decode(&object).is_ok()
         || BackedUpOffsets::decode_all(&object).is_ok()

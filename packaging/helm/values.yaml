@@ -50,6 +50,10 @@ acls:
   # Super users besides the nodes and the administrator, such as User:alice.
   superUsers: []
 
+schemaRegistry:
+  # Serves the schema registry on port 8081 of the clients' service, to the peers in networkPolicy.clients.
+  enabled: false
+
 rack:
   # Sets broker.rack to the value of the label, and spreads the pods over those values.
   enabled: false

@@ -285,7 +285,7 @@ pub(super) fn admin_address(cluster: &mut Cluster, node: i32) -> Option<String> 
 }
 
 /// Returns the address by which a client reaches a port that listens at `listen` on `host`.
-fn reachable_at(listen: SocketAddr, host: &str) -> Option<String> {
+pub(super) fn reachable_at(listen: SocketAddr, host: &str) -> Option<String> {
     let is_local = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
     match (listen.ip(), listen.port()) {
         (_, 0) => None,

@@ -85,6 +85,12 @@ impl Bootstrap {
         Ok(cluster)
     }
 
+    /// The way to another cluster or registry, which shares only the timeout with this one.
+    pub(super) fn of_other(&self, client: ClientOptions) -> Self {
+        let (settings, connector) = Default::default();
+        Self { bootstrap: None, timeout: self.timeout, client, settings, connector }
+    }
+
     pub(super) fn addresses(&self) -> Result<String, CliError> {
         Ok(self.settings()?.addresses().unwrap_or(BOOTSTRAP).to_owned())
     }

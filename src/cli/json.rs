@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Serialize, Serializer};
 use serde_json::ser::{CharEscape, CompactFormatter, Formatter};
+use serde_json::value::RawValue;
 
 use super::table::Table;
 use super::units;
@@ -24,6 +25,8 @@ pub(super) enum Json {
     /// A duration in nanoseconds. JSON output shows seconds, and text output a suitable unit.
     Nanos(u64),
     Text(String),
+    /// One line of JSON, whose numbers and order of fields are kept.
+    Raw(String),
     List(Vec<Json>),
     /// An object whose fields keep their order.
     Object(Vec<(String, Json)>),
@@ -135,7 +138,7 @@ impl Json {
             Self::Real(value) => Some(value.to_string()),
             Self::Bytes(bytes) => Some(units::bytes(*bytes)),
             Self::Nanos(nanos) => Some(units::nanos(*nanos)),
-            Self::Text(text) => Some(text.escape_debug().to_string()),
+            Self::Text(text) | Self::Raw(text) => Some(text.escape_debug().to_string()),
             Self::List(values) if values.is_empty() => Some("none".to_owned()),
             Self::Object(_) | Self::List(_) => None,
         }
@@ -158,6 +161,10 @@ impl Serialize for Json {
             Self::Bytes(bytes) => to.serialize_u64(*bytes),
             Self::Nanos(nanos) => to.serialize_f64(*nanos as f64 / 1e9),
             Self::Text(text) => to.serialize_str(text),
+            Self::Raw(text) => match serde_json::from_str::<&RawValue>(text) {
+                Ok(json) => json.serialize(to),
+                Err(_) => to.serialize_str(text),
+            },
             Self::List(values) => to.collect_seq(values),
             Self::Object(fields) => to.collect_map(fields.iter().map(|(name, it)| (name, it))),
         }

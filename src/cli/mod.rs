@@ -37,7 +37,9 @@ mod produce;
 mod question;
 mod quotas;
 mod refresh;
+mod registry_access;
 mod restore;
+mod schemas;
 mod screen;
 mod secure;
 pub mod serve;
@@ -95,6 +97,7 @@ enum Command {
     Groups(groups::GroupsArgs),
     Offsets(offsets::OffsetsArgs),
     Transactions(transactions::TransactionsArgs),
+    Schemas(schemas::SchemasArgs),
     Cluster(cluster::ClusterArgs),
     Migrate(migrate::MigrateArgs),
     Restore(restore::RestoreArgs),
@@ -115,6 +118,9 @@ enum Command {
     Inspect(inspect::InspectArgs),
     Completions(completions::CompletionsArgs),
     Man(man::ManArgs),
+    /// Parse schemas and decode records for the broker that starts this process
+    #[command(hide = true)]
+    SchemaWorker,
 }
 
 /// Parses the command line and runs the command.
@@ -130,6 +136,8 @@ pub fn run() -> ExitCode {
         Command::Groups(args) => groups::run(&args),
         Command::Offsets(args) => offsets::run(&args),
         Command::Transactions(args) => transactions::run(&args),
+        Command::Schemas(args) => schemas::run(&args),
+        Command::SchemaWorker => crate::registry::run_worker(),
         Command::Cluster(args) => cluster::run(&args),
         Command::Migrate(args) => migrate::run(&args),
         Command::Restore(args) => restore::run(&args),

@@ -136,7 +136,7 @@ pub(super) fn read_file(path: &Path) -> Result<String, CliError> {
 }
 
 /// Decodes a whole file. The error describes the problem.
-fn decode(bytes: &[u8]) -> Result<String, String> {
+pub(super) fn decode(bytes: &[u8]) -> Result<String, String> {
     let signs = Signs::of(bytes);
     let mut decoder = Decoder::new(signs.encoding);
     let broken = || "is damaged UTF-16: save it as UTF-8".to_owned();

@@ -8,7 +8,7 @@ use crate::config::{Definition, broker_setting, embedded_secret, shown_argument}
 /// Whether the arguments after this one may be a secret that a blank has split off.
 fn names_secret(argument: &str) -> bool {
     let name = argument.split(['=', ':']).next().unwrap_or_default();
-    ["password", "secret", "token"].iter().any(|word| name.ends_with(word))
+    ["password", "secret", "token", "user.info"].iter().any(|word| name.ends_with(word))
         || broker_setting(name).is_some_and(Definition::is_sensitive)
 }
 

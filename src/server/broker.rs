@@ -145,8 +145,8 @@ impl Broker {
         for (index, (((config, mesh), listeners), questions)) in
             configs.into_iter().zip(meshes).zip(sockets).zip(questions).enumerate()
         {
-            let waker = wakers[index].clone();
-            let door = workers.door(waker.clone());
+            let registry = Arc::clone(observer.registry_link());
+            let (waker, door) = (wakers[index].clone(), workers.door(wakers[index].clone()));
             let (stop, serving, gauges) =
                 (Arc::clone(&stop), serving_sender.clone(), gauges.clone());
             let (client_metrics, security) = (pushed.clone(), Arc::clone(&security));
@@ -156,8 +156,7 @@ impl Broker {
             let config = ShardConfig { numa_nodes: Arc::clone(&numa_nodes), ..config };
             let run = move || {
                 bind(&cpus);
-                let limits = SendLimits::of(&config);
-                let shard = Shard::new(config);
+                let (limits, shard) = (SendLimits::of(&config), Shard::new(config));
                 let core = Core {
                     shard,
                     listeners,
@@ -172,6 +171,7 @@ impl Broker {
                     stop,
                     serving,
                     questions,
+                    registry,
                     client_metrics,
                     figures,
                     bucket,

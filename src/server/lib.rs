@@ -28,6 +28,7 @@ mod processors;
 mod pump;
 mod read_pacer;
 mod refusal;
+mod registry_link;
 mod ring;
 mod security;
 pub mod self_test;
@@ -46,7 +47,10 @@ use millstream_control::{consensus, coordinator, metadata};
 use millstream_storage::{store, tier};
 use millstream_wire::{prng, protocol, types};
 
-pub use admin::{Admin, Site, SiteLogin, SiteRequest, SiteResponse};
+pub use admin::{
+    Admin, RegistryCaller, RegistryPort, RegistryRequest, RegistryResponse, RegistryService, Site,
+    SiteLogin, SiteRequest, SiteResponse,
+};
 pub use allocator::HugePages;
 pub use blocking::{for_ring, list_directory, perform};
 pub use broker::{Broker, StartError, Stopper};
@@ -64,6 +68,7 @@ pub use log_level::follow_log_level;
 pub use observer::{CoreReport, Observer, SendCounts};
 pub use processors::ThreadPlacement;
 pub use refusal::Refusal;
+pub use registry_link::{RegistryLink, SchemasWhereabouts, WaitingBatch};
 pub use ring::{Completion, Ring, RingOp};
 pub use security::Security;
 pub use status::{

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use super::client_metrics::ClientMetrics;
 use super::clock;
 use super::figures::{BrokerPulse, History};
+use super::registry_link::RegistryLink;
 use super::security::Security;
 use super::wake::Waker;
 use crate::balance::home;
@@ -80,6 +81,7 @@ pub struct Observer {
     cores: Vec<(Sender<Question>, Waker)>,
     pub(super) client_metrics: ClientMetrics,
     pub(super) security: Arc<Security>,
+    registry: Arc<RegistryLink>,
     history: Arc<Mutex<History>>,
     /// Set when somebody asks for figures that include the lag of groups.
     pub(super) is_watched: Arc<AtomicBool>,
@@ -99,8 +101,8 @@ impl Observer {
                 ((sender, waker.clone()), receiver)
             })
             .unzip();
-        let (history, is_watched) = (Arc::default(), Arc::default());
-        (Self { cores, client_metrics, security, history, is_watched }, questions)
+        let (registry, history, is_watched) = (Arc::default(), Arc::default(), Arc::default());
+        (Self { cores, client_metrics, security, registry, history, is_watched }, questions)
     }
 
     /// The least advanced stage of all cores. `None` if a core does not reply within `patience`,
@@ -171,6 +173,10 @@ impl Observer {
                 .collect()
         };
         self.read(patience, of_first)?.into_iter().next()
+    }
+
+    pub fn registry_link(&self) -> &Arc<RegistryLink> {
+        &self.registry
     }
 
     pub fn security(&self) -> &Security {

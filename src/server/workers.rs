@@ -74,6 +74,10 @@ pub(super) enum Done {
         result: Option<rustix::io::Result<()>>,
     },
     BucketProbed,
+    /// The core's end of a connection from the schema registry of this process.
+    RegistryConnected(std::os::fd::OwnedFd),
+    /// The job of an `Effect::AwaitSchemas` is ready to run.
+    SchemasAwaited(Box<Job>),
 }
 
 /// Brings a result to a core from another thread.

@@ -5,6 +5,7 @@ mod bad_input;
 mod cli;
 mod migration;
 mod packaging;
+mod registry;
 mod security;
 mod serve;
 mod transactional;

@@ -178,6 +178,7 @@ impl<'a> WireProducer<'a> {
             acks: -1,
             timeout_ms: 30_000,
             topic_data: Array::new(&topics),
+            ..Default::default()
         };
         frame(version, &request)
     }

@@ -8,6 +8,7 @@ mod groups;
 mod manual;
 mod protocol;
 mod record;
+mod schemas;
 mod shard;
 mod share_partition;
 mod transaction_coordinator;

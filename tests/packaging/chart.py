@@ -35,6 +35,7 @@ REJECTED = {
     "tls.enabled=true,tls.clientAuth=required,acls.enabled=true,metrics.serviceMonitor.enabled=true": "tokenSecretName",
     r"config.node\.id=1": "must not have node.id",
     r"config.log\.dirs=/data": "must not have log.dirs",
+    "tls.enabled=true,tls.clientAuth=required,schemaRegistry.enabled=true": "to require a login",
     "bench.parts=0": "parts",
     "bench.startAt=noon": "startAt",
     "bench.enabled=true,bench.user=load": "need each other",
@@ -128,6 +129,9 @@ def check_chart(_folder):
     for values in [None, *(path.stem for path in sorted(HERE.glob("values/*.yaml")))]:
         shell(HELM, "lint", "--strict", CHART, *TARGET, *values_option(values))
         check_objects(Release(values))
+    with_registry = Release(None, "--set", "schemaRegistry.enabled=true")
+    check_objects(with_registry)
+    require("schema.registry.listen=0.0.0.0:8081" in str(with_registry.all("ConfigMap")), "the registry is off")
     for values, message in REJECTED.items():
         command = [HELM, "template", CHART, *TARGET, "--set", values]
         ran = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)

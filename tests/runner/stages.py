@@ -18,10 +18,10 @@ WHOLE = "all"
 MKFS = ("mkfs.ext4", "mkfs.xfs", "mkfs.btrfs")
 RUST_TESTS = "python3 -B tests/runner/rust_tests.py"
 CLIPPY = "cargo clippy --workspace --locked --all-features"
-# The modules of tests/library that ask Kafka's own classes.
+# The modules of tests/library that ask the classes of Kafka and Avro.
 ORACLES = (
     "protocol::definitions::", "protocol::hostile::", "protocol::judged::", "protocol::second_opinion::",
-    "record::kafka::",
+    "record::kafka::", "schemas::avro::",
 )
 FOREGROUND, BACKGROUND = Lane.FOREGROUND, Lane.BACKGROUND
 INSTALLED, BUILT, RUST = ("release", "install"), ("release", "build"), ("unit", "process")

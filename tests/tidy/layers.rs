@@ -5,7 +5,7 @@ use syn::visit::{self, Visit};
 use crate::source::{Source, line};
 
 const LAYERS: &[&[&str]] = &[
-    &["types", "limits", "prng", "planted", "verdict"],
+    &["types", "limits", "prng", "planted", "verdict", "schemas"],
     &["acl", "protocol", "secrets", "spread"],
     &["audit", "io", "record", "config", "formats", "metrics", "trace", "quota"],
     &["log", "wal"],
@@ -22,6 +22,9 @@ const LAYERS: &[&[&str]] = &[
     &["security", "migration"],
     &["bucket"],
     &["runtime", "sim", "client"],
+    &["catalog"],
+    &["api"],
+    &["registry"],
     &["insight"],
     &["web"],
     &["cli", "main", "lib"],

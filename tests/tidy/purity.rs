@@ -5,9 +5,9 @@ use syn::visit::{self, Visit};
 use crate::source::{Source, line};
 
 /// Modules that may do I/O: TLS and SASL, the bucket's threads, the runtime, the client, the console
-/// and the command line.
+/// and the command line, and the schema registry apart from its decisions.
 const WITH_IO: &[&str] =
-    &["security", "bucket", "runtime", "client", "insight", "web", "cli", "main"];
+    &["security", "bucket", "runtime", "client", "registry", "insight", "web", "cli", "main"];
 
 const BANNED: &[&[&str]] = &[
     &["std", "time", "Instant"],

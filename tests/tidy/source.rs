@@ -55,6 +55,12 @@ impl Source {
             "server" => return Some("runtime"),
             "bucket" => return Some("bucket"),
             "migration" => return Some("migration"),
+            "schemas" => return Some("schemas"),
+            "registry" => {
+                return Some(
+                    names.next().filter(|it| matches!(*it, "api" | "catalog")).unwrap_or(first),
+                );
+            }
             "security" => return Some("security"),
             "simulator" => return Some("sim"),
             _ => {}

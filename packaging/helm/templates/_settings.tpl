@@ -20,6 +20,9 @@
 {{- if and .acls.enabled .metrics.serviceMonitor.enabled (not .metrics.tokenSecretName) (not $isOpen) -}}
   {{- fail "with acls.enabled, metrics.serviceMonitor needs metrics.tokenSecretName to log in" -}}
 {{- end -}}
+{{- if and (.schemaRegistry).enabled (eq .tls.clientAuth "required") (not .sasl.enabled) (not .acls.enabled) -}}
+  {{- fail "with tls.clientAuth=required, schemaRegistry needs acls.enabled or sasl.enabled to require a login" -}}
+{{- end -}}
 {{- if and .metrics.prometheusRule.enabled (not .metrics.serviceMonitor.enabled) -}}
   {{- fail "metrics.prometheusRule needs metrics.serviceMonitor, which sets the job that the alerts select" -}}
 {{- end -}}
@@ -99,6 +102,9 @@
     {{- /* Users have only their certificates, and the probes have none. */ -}}
     {{- $_ := set $defaults "listener.name.admin.ssl.client.auth" "requested" -}}
   {{- end -}}
+{{- end -}}
+{{- if ($values.schemaRegistry).enabled -}}
+  {{- $_ := set $fixed "schema.registry.listen" "0.0.0.0:8081" -}}
 {{- end -}}
 {{- if $values.metrics.tokenSecretName -}}
   {{- $_ := set $fixed "admin.login.enable" true -}}

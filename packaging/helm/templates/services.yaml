@@ -17,6 +17,9 @@ spec:
     - {name: controller, port: 9093, targetPort: controller}
     - {name: internal, port: 9094, targetPort: internal}
     - {name: admin, port: 9644, targetPort: admin}
+    {{- if (.Values.schemaRegistry).enabled }}
+    - {name: schemas, port: 8081, targetPort: schemas}
+    {{- end }}
 ---
 # The clients' bootstrap address. Without a controller no pod is ready, although the leaders still serve.
 apiVersion: v1
@@ -36,6 +39,9 @@ spec:
     {{- include "millstream.selector" . | nindent 4 }}
   ports:
     - {name: clients, port: 9092, targetPort: clients}
+    {{- if (.Values.schemaRegistry).enabled }}
+    - {name: schemas, port: 8081, targetPort: schemas}
+    {{- end }}
 {{- if .Values.external.enabled }}
 {{- range $id := until (int .Values.replicas) }}
 {{- with $ }}

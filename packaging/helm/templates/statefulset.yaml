@@ -165,6 +165,9 @@ spec:
             - {name: external, containerPort: 9095}
             {{- end }}
             - {name: admin, containerPort: 9644}
+            {{- if (.Values.schemaRegistry).enabled }}
+            - {name: schemas, containerPort: 8081}
+            {{- end }}
           startupProbe:
             httpGet: {path: /ready, port: admin, scheme: {{ $scheme }}}
             periodSeconds: 2

@@ -63,8 +63,8 @@ pub use quota::{check_quota, quota};
 pub use secrecy::{embedded_secret, shown_argument};
 pub use security_options::{Secret, SecurityOptions};
 pub use topic::{
-    CleanupSettings, Compression, Durability, SegmentSettings, ThrottledReplicas, Timestamps,
-    TopicSettings,
+    CleanupSettings, Compression, Durability, SCHEMA_VALIDATION, SegmentSettings,
+    ThrottledReplicas, Timestamps, TopicSettings,
 };
 pub use topic_tiering::{CopyLag, TIERED_TOPIC, TierMode, TopicTiering, asks_for_tiering};
 pub use value::Value;

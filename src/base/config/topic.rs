@@ -15,6 +15,10 @@ use super::reader::{self, Found, Reader};
 use super::topic_tiering::TopicTiering;
 use crate::types::{CollectTree as _, NodeId, PartitionIndex};
 
+/// The settings that turn on the validation of schema ids in keys, and in values.
+pub const SCHEMA_VALIDATION: [&str; 2] =
+    ["confluent.key.schema.validation", "confluent.value.schema.validation"];
+
 /// When an append is acknowledged: `ack.durability`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Durability {
@@ -148,6 +152,10 @@ pub struct TopicSettings {
     pub follower_throttled: ThrottledReplicas,
     /// Whether share groups may write their dead letters to the topic.
     pub takes_dead_letters: bool,
+    /// Whether keys need a schema id of the subject `TOPIC-key`.
+    pub validates_keys: bool,
+    /// Whether values need a schema id of the subject `TOPIC-value`.
+    pub validates_values: bool,
     pub objectives: Arc<[LatencyObjective]>,
     /// Set if the topic has its own `latency.objectives`. Otherwise its requests count towards the
     /// broker's.
@@ -206,6 +214,8 @@ impl TopicSettings {
                 "follower.replication.throttled.replicas",
             )?,
             takes_dead_letters: reader.boolean("errors.deadletterqueue.group.enable")?,
+            validates_keys: reader.boolean(SCHEMA_VALIDATION[0])?,
+            validates_values: reader.boolean(SCHEMA_VALIDATION[1])?,
             objectives: objective::read(&reader)?,
             has_own_objectives: overrides.contains_key(OBJECTIVES),
         })

@@ -106,7 +106,7 @@ impl<'a> Records<'a> {
     }
 
     fn read(&mut self) -> Result<Record<'a>, RecordError> {
-        let raw = RawRecord::read(self.section, &mut self.at)?;
+        let raw = RawRecord::read(self.section, &mut self.at, |_| {})?;
         let create_time = Timestamp::new(self.base_timestamp.wrapping_add(raw.timestamp_delta));
         Ok(Record {
             offset: Offset::new(self.base_offset.wrapping_add(i64::from(raw.offset_delta))),
@@ -153,9 +153,13 @@ pub(super) struct RawRecord<'a> {
 
 impl<'a> RawRecord<'a> {
     /// Reads the record at `at` and advances `at` past it. The attributes byte is unused and is
-    /// ignored, as in Kafka.
+    /// ignored, as in Kafka. `see` gets each header.
     #[inline(always)]
-    pub(super) fn read(section: &'a [u8], at: &mut usize) -> Result<Self, RecordError> {
+    pub(super) fn read(
+        section: &'a [u8],
+        at: &mut usize,
+        see: impl FnMut(Header<'a>),
+    ) -> Result<Self, RecordError> {
         if *at == section.len() {
             return Err(RecordError::Missing);
         }
@@ -168,7 +172,7 @@ impl<'a> RawRecord<'a> {
         let offset_delta = varint::read_i32(body, &mut at).ok_or(RecordError::Field)?;
         let key = read_nullable(body, &mut at)?;
         let value = read_nullable(body, &mut at)?;
-        let headers = read_headers(body, at)?;
+        let headers = read_headers(body, at, see)?;
         Ok(Self { timestamp_delta, offset_delta, key, value, headers })
     }
 }
@@ -186,11 +190,15 @@ fn read_nullable<'a>(body: &'a [u8], at: &mut usize) -> Result<Option<&'a [u8]>,
 
 /// Reads the headers, which must fill the rest of the record.
 #[inline(always)]
-fn read_headers(body: &[u8], mut at: usize) -> Result<Headers<'_>, RecordError> {
+fn read_headers<'a>(
+    body: &'a [u8],
+    mut at: usize,
+    see: impl FnMut(Header<'a>),
+) -> Result<Headers<'a>, RecordError> {
     let count = varint::read_i32(body, &mut at).ok_or(RecordError::Field)?;
     let bytes = &body[at..];
     if count != 0 {
-        return check_headers(count, bytes);
+        return check_headers(count, bytes, see);
     }
     if !bytes.is_empty() {
         return Err(RecordError::LongerThanContent);
@@ -198,14 +206,18 @@ fn read_headers(body: &[u8], mut at: usize) -> Result<Headers<'_>, RecordError> 
     Ok(Headers::default())
 }
 
-fn check_headers(count: i32, bytes: &[u8]) -> Result<Headers<'_>, RecordError> {
+fn check_headers<'a>(
+    count: i32,
+    bytes: &'a [u8],
+    mut see: impl FnMut(Header<'a>),
+) -> Result<Headers<'a>, RecordError> {
     let count = usize::try_from(count).map_err(|_| RecordError::HeaderCount)?;
     if count > bytes.len() {
         return Err(RecordError::HeaderCount);
     }
     let mut at = 0;
     for _ in 0..count {
-        read_header(bytes, &mut at)?;
+        see(read_header(bytes, &mut at)?);
     }
     if at != bytes.len() {
         return Err(RecordError::LongerThanContent);
@@ -213,6 +225,7 @@ fn check_headers(count: i32, bytes: &[u8]) -> Result<Headers<'_>, RecordError> {
     Ok(Headers { count, bytes })
 }
 
+#[inline(always)]
 fn read_header<'a>(bytes: &'a [u8], at: &mut usize) -> Result<Header<'a>, RecordError> {
     let key = read_nullable(bytes, at)?.ok_or(RecordError::HeaderKey)?;
     Ok(Header { key, value: read_nullable(bytes, at)? })

@@ -13,6 +13,7 @@ mod header;
 mod iteration;
 mod key_hash;
 mod recompression;
+mod schema_ids;
 mod skimming;
 mod validation;
 mod varint;
@@ -27,10 +28,11 @@ pub use header::{Attributes, BatchHeader, HEADER_BYTES, HeaderError, Stamp, Time
 pub use iteration::{Header, Headers, Record, RecordError, Records};
 pub use key_hash::{coordinator_partition, murmur2};
 pub use recompression::recompress;
+pub use schema_ids::{SchemaFault, SchemaMark, SchemaRules, SubjectIndex};
 pub use skimming::{SkimError, Skimmed, Skimmer};
 pub use validation::{
     FaultKind, Invalid, RecordFault, Rules, SECTION_BYTES_MAX, TimestampRule, Validated,
-    Validation, record_faults, validate,
+    Validation, record_faults, validate, validate_with_schemas,
 };
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //! timestamp lookups. Decompression is streamed, so no record has to fit in memory.
 
 use super::compression::Decompressor;
+use super::schema_ids::{ID_HEADERS, PREFIX_BYTES, SchemaMark, SchemaRules};
 use super::varint::{I32_BYTES_MAX, I64_BYTES_MAX, from_bits_32, from_bits_64};
 use super::walk::Walk;
 use super::{BatchHeader, Codec, DecompressError, Invalid, RecordError, Rules};
@@ -61,6 +62,8 @@ pub struct Skimmer<'a> {
     left: usize,
     /// The announced size of the current record.
     length: usize,
+    /// If set, each record leaves the marks of its key and its value here.
+    pub(super) marks: Option<[Option<SchemaMark>; 2]>,
 }
 
 impl<'a> Skimmer<'a> {
@@ -83,6 +86,7 @@ impl<'a> Skimmer<'a> {
             turns: header.record_count.max(0).unsigned_abs() + 1,
             left: 0,
             length: 0,
+            marks: None,
         })
     }
 
@@ -99,9 +103,7 @@ impl<'a> Skimmer<'a> {
         self.byte(RecordError::Field)?;
         let timestamp_delta = from_bits_64(self.bits(I64_BYTES_MAX, RecordError::Field)?);
         let offset_delta = self.read_i32(RecordError::Field)?;
-        let has_key = self.skip_nullable()?;
-        self.skip_nullable()?;
-        self.skip_headers()?;
+        let has_key = if self.marks.is_some() { self.read_marks()? } else { self.skip_fields()? };
         if self.left > 0 {
             return Err(RecordError::LongerThanContent.into());
         }
@@ -139,6 +141,21 @@ impl<'a> Skimmer<'a> {
 
     /// Skips a key or value. Returns `false` if it is null.
     fn skip_nullable(&mut self) -> Result<bool, SkimError> {
+        self.pass_nullable(|_| {})
+    }
+
+    /// Skips a key or value, and returns the result of `read` for its first bytes.
+    fn read_prefix<T>(&mut self, read: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, SkimError> {
+        let (mut prefix, mut length) = ([0; PREFIX_BYTES], 0);
+        let is_present = self.pass_nullable(|piece| {
+            let count = piece.len().min(PREFIX_BYTES - length);
+            prefix[length..][..count].copy_from_slice(&piece[..count]);
+            length += count;
+        })?;
+        Ok(is_present.then(|| read(&prefix[..length])))
+    }
+
+    fn pass_nullable(&mut self, mut see: impl FnMut(&[u8])) -> Result<bool, SkimError> {
         let length = self.read_i32(RecordError::Field)?;
         let Ok(mut count) = usize::try_from(length) else {
             let null = length == -1;
@@ -146,29 +163,56 @@ impl<'a> Skimmer<'a> {
         };
         self.left = self.left.checked_sub(count).ok_or(RecordError::Field)?;
         while count > 0 {
-            let step = self.source.fill()?.len().min(count);
+            let piece = self.source.fill()?;
+            let step = piece.len().min(count);
             if step == 0 {
                 return Err(RecordError::Length.into());
             }
+            see(&piece[..step]);
             self.source.consume(step);
             count -= step;
         }
         Ok(true)
     }
 
-    fn skip_headers(&mut self) -> Result<(), SkimError> {
+    #[inline(always)]
+    fn header_count(&mut self) -> Result<usize, SkimError> {
         let count = self.read_i32(RecordError::Field)?;
         let count = usize::try_from(count).map_err(|_| RecordError::HeaderCount)?;
         if count > self.left {
             return Err(RecordError::HeaderCount.into());
         }
-        for _ in 0..count {
+        Ok(count)
+    }
+
+    /// Like [`Self::skip_fields`], but sets `marks`.
+    #[inline(never)]
+    fn read_marks(&mut self) -> Result<bool, SkimError> {
+        let of_data = [self.read_prefix(SchemaMark::read)?, self.read_prefix(SchemaMark::read)?];
+        let mut marks = of_data;
+        for _ in 0..self.header_count()? {
+            let part = self.read_prefix(|name| ID_HEADERS.iter().position(|it| *it == name))?;
+            let part = part.ok_or(RecordError::HeaderKey)?;
+            let of_header = self.read_prefix(SchemaMark::read)?;
+            if let Some(part) = part {
+                marks[part] = of_data[part].map(|mark| of_header.unwrap_or(mark));
+            }
+        }
+        self.marks = Some(marks);
+        Ok(marks[0].is_some())
+    }
+
+    /// Skips the key, the value and the headers. Returns whether there is a key.
+    fn skip_fields(&mut self) -> Result<bool, SkimError> {
+        let has_key = self.skip_nullable()?;
+        self.skip_nullable()?;
+        for _ in 0..self.header_count()? {
             if !self.skip_nullable()? {
                 return Err(RecordError::HeaderKey.into());
             }
             self.skip_nullable()?;
         }
-        Ok(())
+        Ok(has_key)
     }
 
     fn end(&mut self) -> Option<SkimError> {
@@ -202,9 +246,11 @@ pub(super) fn walk(
     header: &BatchHeader,
     stored_section: &[u8],
     rules: &Rules,
+    schemas: Option<&SchemaRules<'_>>,
 ) -> Result<Walk, Invalid> {
     let mut walk = Walk::EMPTY;
     let mut records = Skimmer::new(header, stored_section, rules.section_bytes_max)?;
+    records.marks = schemas.map(|_| [None; 2]);
     for offset in header.base_offset.get().. {
         let Some(record) = records.next().transpose()? else { break };
         if records.length > rules.record_bytes_max {
@@ -212,6 +258,9 @@ pub(super) fn walk(
         }
         if record.offset.get() != offset {
             return Err(Invalid::Record(RecordError::OffsetDelta));
+        }
+        if schemas.is_some_and(|it| it.fault(0, records.marks.unwrap_or_default()).is_some()) {
+            return Err(Invalid::SchemaId);
         }
         walk.see(record.timestamp.get());
         walk.keyless |= !record.has_key;

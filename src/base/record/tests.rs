@@ -277,7 +277,7 @@ proptest! {
 fn check_walk(section: &[u8], count: usize, base_timestamp: i64) {
     let batch = with_section(count as i32, section);
     let batch = patched(&batch, 27, &base_timestamp.to_be_bytes());
-    let walk = walk::walk(section, count as i32, Timestamp::new(base_timestamp)).ok();
+    let walk = walk::walk(section, count as i32, Timestamp::new(base_timestamp), &mut ()).ok();
     let numbered = |records: &Vec<(i64, Owned)>| {
         (0..).zip(records).all(|(index, (offset, _))| index == *offset)
     };

@@ -12,6 +12,7 @@
 
 use super::compression::has_linked_blocks;
 use super::header::HEADER_BYTES;
+use super::schema_ids::{SchemaRules, SchemaScreen};
 use super::walk::{self, Walk};
 use super::{
     Batch, BatchHeader, Codec, DecompressError, HeaderError, RecordError, Skimmer, TimestampType,
@@ -152,6 +153,9 @@ pub enum Invalid {
     /// The LZ4 frame has linked blocks, which Kafka's consumers cannot read and its brokers reject.
     /// `INVALID_RECORD`.
     LinkedBlocks,
+    /// A key or value has no schema id of its subject; see [`SchemaRules::faults`].
+    /// `INVALID_RECORD`.
+    SchemaId,
 }
 
 impl From<HeaderError> for Invalid {
@@ -190,6 +194,28 @@ pub struct Validated<'a> {
 ///
 /// Returns the first fault, checking in the same order as Kafka.
 pub fn validate<'a>(bytes: &'a [u8], rules: &Rules) -> Result<Validated<'a>, Invalid> {
+    validate_batch(bytes, rules, None)
+}
+
+/// Like [`validate`], but also checks the schema ids of all records.
+///
+/// # Errors
+///
+/// Returns the first fault.
+pub fn validate_with_schemas<'a>(
+    bytes: &'a [u8],
+    rules: &Rules,
+    schemas: &SchemaRules<'_>,
+) -> Result<Validated<'a>, Invalid> {
+    validate_batch(bytes, &Rules { validation: Validation::Full, ..*rules }, Some(schemas))
+}
+
+#[inline(always)]
+fn validate_batch<'a>(
+    bytes: &'a [u8],
+    rules: &Rules,
+    schemas: Option<&SchemaRules<'_>>,
+) -> Result<Validated<'a>, Invalid> {
     let batch = Batch::first(bytes)?;
     let header = batch.header();
     check_frame(header, bytes, rules)?;
@@ -202,9 +228,19 @@ pub fn validate<'a>(bytes: &'a [u8], rules: &Rules) -> Result<Validated<'a>, Inv
         return Err(Invalid::LinkedBlocks);
     }
     let walk = match codec {
-        Codec::None => walk::walk(stored_section, header.record_count, header.base_timestamp)
-            .map_err(Invalid::Record)?,
-        _ if rules.looks_into_compressed() => skimming::walk(header, stored_section, rules)?,
+        Codec::None => match schemas {
+            None => walk::walk(stored_section, header.record_count, header.base_timestamp, &mut ())
+                .map_err(Invalid::Record)?,
+            Some(schemas) => match schemas.0 {
+                [None, None] => screened::<false, false>(&batch, schemas)?,
+                [None, Some(_)] => screened::<false, true>(&batch, schemas)?,
+                [Some(_), None] => screened::<true, false>(&batch, schemas)?,
+                [Some(_), Some(_)] => screened::<true, true>(&batch, schemas)?,
+            },
+        },
+        _ if rules.looks_into_compressed() => {
+            skimming::walk(header, stored_section, rules, schemas)?
+        }
         _ if rules.timestamps.allows(header.max_timestamp.get(), rules.now) => {
             return Ok(Validated { header: *header, stored_section });
         }
@@ -217,6 +253,18 @@ pub fn validate<'a>(bytes: &'a [u8], rules: &Rules) -> Result<Validated<'a>, Inv
         _ => *header,
     };
     Ok(Validated { header, stored_section })
+}
+
+#[inline(never)]
+fn screened<const KEYS: bool, const VALUES: bool>(
+    batch: &Batch<'_>,
+    schemas: &SchemaRules<'_>,
+) -> Result<Walk, Invalid> {
+    let (header, mut screen) = (batch.header(), SchemaScreen::<KEYS, VALUES>::new(*schemas));
+    let walk =
+        walk::walk(batch.stored_section(), header.record_count, header.base_timestamp, &mut screen)
+            .map_err(Invalid::Record)?;
+    if screen.has_fault() { Err(Invalid::SchemaId) } else { Ok(walk) }
 }
 
 /// Returns the header with its maximum timestamp corrected to `max`. Takes the header by value for
@@ -297,6 +345,7 @@ fn check_producer(header: &BatchHeader) -> Result<(), Invalid> {
 
 /// Checks keys and timestamps. If the smallest and the largest timestamp are in the allowed range,
 /// all others are too.
+#[inline(always)]
 fn check_walk(walk: &Walk, rules: &Rules) -> Result<(), Invalid> {
     let ends = [walk.min_timestamp, walk.max_timestamp];
     if !ends.into_iter().all(|end| rules.timestamps.allows(end, rules.now)) {

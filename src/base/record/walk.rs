@@ -7,8 +7,8 @@
 
 use core::ops::Range;
 
-use super::RecordError;
 use super::iteration::RawRecord;
+use super::{Header, RecordError};
 use crate::types::Timestamp;
 
 /// Bound of the values that fit a two-byte zigzag varint: `-TWO_BYTES_BELOW..TWO_BYTES_BELOW`.
@@ -54,12 +54,26 @@ impl Walk {
     }
 }
 
+/// A further check within the pass. `()` checks nothing and costs nothing.
+pub(super) trait RecordScreen<'a> {
+    /// Sees a record of the fast path, which has a value and no headers.
+    fn usual_record(&mut self, _key: Option<&[u8]>, _value: &[u8]) {}
+
+    fn header(&mut self, _header: Header<'a>) {}
+
+    /// Sees any other record, after its headers.
+    fn record(&mut self, _key: Option<&[u8]>, _value: Option<&[u8]>) {}
+}
+
+impl RecordScreen<'_> for () {}
+
 /// Reads all records. Checks that their count matches the header, that offset deltas count up from
 /// 0, and that no bytes are left.
-pub(super) fn walk(
-    section: &[u8],
+pub(super) fn walk<'a>(
+    section: &'a [u8],
     record_count: i32,
     base_timestamp: Timestamp,
+    screen: &mut impl RecordScreen<'a>,
 ) -> Result<Walk, RecordError> {
     let mut walk = Walk::EMPTY;
     let base_timestamp = base_timestamp.get();
@@ -69,7 +83,7 @@ pub(super) fn walk(
     while index < record_count {
         if index >= usual_from {
             let mut run = UsualRun::new(at, index);
-            run.pass(section, record_count);
+            run.pass(section, record_count, screen);
             if run.index == index {
                 usual_from = index + UNUSUAL_RUN;
             } else {
@@ -80,7 +94,8 @@ pub(super) fn walk(
                 continue;
             }
         }
-        let record = RawRecord::read(section, &mut at)?;
+        let record = RawRecord::read(section, &mut at, |header| screen.header(header))?;
+        screen.record(record.key, record.value);
         if record.offset_delta != index {
             return Err(RecordError::OffsetDelta);
         }
@@ -114,17 +129,17 @@ impl UsualRun {
 
     /// Advances over records until one does not qualify for the fast path or the index reaches
     /// `count`.
-    fn pass(&mut self, section: &[u8], count: i32) {
+    fn pass<'a>(&mut self, section: &[u8], count: i32, screen: &mut impl RecordScreen<'a>) {
         while self.index < count.min(1 << 6) {
             let offset_delta = (self.index << 1) as u8;
-            if self.step(section, [offset_delta]).is_none() {
+            if self.step(section, [offset_delta], screen).is_none() {
                 return;
             }
         }
         while self.index < count.min(TWO_BYTES_BELOW) {
             let zigzag = self.index << 1;
             let offset_delta = [zigzag as u8 | 0x80, (zigzag >> 7) as u8];
-            if self.step(section, offset_delta).is_none() {
+            if self.step(section, offset_delta, screen).is_none() {
                 return;
             }
         }
@@ -133,7 +148,12 @@ impl UsualRun {
     /// Advances past one record. Returns `None` instead if the record does not qualify for the fast
     /// path or its encoded offset delta differs from `offset_delta`.
     #[inline(always)]
-    fn step<const N: usize>(&mut self, section: &[u8], offset_delta: [u8; N]) -> Option<()> {
+    fn step<'a, const N: usize>(
+        &mut self,
+        section: &[u8],
+        offset_delta: [u8; N],
+        screen: &mut impl RecordScreen<'a>,
+    ) -> Option<()> {
         let rest = section.get(self.at..)?;
         let window = rest.first_chunk::<WINDOW_BYTES>()?;
         let (length, body_at) = short(window, 0)?;
@@ -162,6 +182,9 @@ impl UsualRun {
         self.max_delta = self.max_delta.max(delta);
         self.at += record.len();
         self.index += 1;
+        let key = record.get(key_at..key_at + (key_length >> 1) as usize);
+        let content = content.get(content_at..).unwrap_or_default();
+        screen.usual_record(key.filter(|_| key_length != 1), content);
         Some(())
     }
 }

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::calls::PAYLOAD_KIND;
 use crate::calls::arrays::lists_of;
+use crate::calls::{PAYLOAD_KIND, REGISTRY_GREETING_KIND};
 use crate::config::BrokerSettings;
 use crate::coordinator::TransactionalProducer;
 use crate::coordinator::transaction::TransactionError;
@@ -187,8 +187,9 @@ pub(crate) fn is_from_broker(api: ApiKey, version: i16, body: &[u8]) -> bool {
     match api {
         ApiKey::Fetch => FetchRequest::decode(body, version)
             .is_ok_and(|it| it.replica_id >= 0 || it.replica_state.replica_id >= 0),
-        ApiKey::DescribeNode => DescribeNodeRequest::decode(body, version)
-            .is_ok_and(|it| matches!(it.kind, DISK_REPORT_KIND | PAYLOAD_KIND)),
+        ApiKey::DescribeNode => DescribeNodeRequest::decode(body, version).is_ok_and(|it| {
+            matches!(it.kind, DISK_REPORT_KIND | PAYLOAD_KIND | REGISTRY_GREETING_KIND)
+        }),
         ApiKey::AddPartitionsToTxn => version >= 4,
         ApiKey::WriteTxnMarkers
         | ApiKey::InitializeShareGroupState

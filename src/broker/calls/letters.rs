@@ -29,6 +29,7 @@ pub(crate) fn produce(to: TopicPartition, batch: &[u8]) -> Call {
         acks: -1,
         timeout_ms: REPLICATION_TIMEOUT_MS,
         topic_data: Array::new(&topics),
+        ..Default::default()
     };
     Call::new(VERSION..=VERSION, &request)
 }

@@ -114,6 +114,11 @@ impl Session {
         self.party == Party::ControllerClient
     }
 
+    /// Whether limits on the number of connections can apply to this one.
+    pub fn counts_for_limits(&self) -> bool {
+        !self.is_on_controller_listener() && !self.requester.is_own_registry()
+    }
+
     /// Whether the client still owes its first SASL login.
     #[inline]
     pub fn is_stranger(&self) -> bool {

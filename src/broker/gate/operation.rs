@@ -10,9 +10,8 @@ use crate::controller;
 use crate::handlers::fetch::{Fetch, FollowerFetch};
 use crate::handlers::produce::Produce;
 use crate::metrics::{Stamps, Times};
-use crate::partitions::{Answer, OperationId};
+use crate::partitions::{Answer, BatchRejection, OperationId};
 use crate::protocol::{ApiKey, ErrorCode};
-use crate::record::Invalid;
 use crate::request::context::{Context, Pending, Step};
 use crate::types::{ConnectionId, Instant, Requester};
 
@@ -211,12 +210,17 @@ impl Operation {
     }
 
     /// Handles a Produce batch that a worker thread found invalid.
-    pub fn refused(&mut self, ctx: &mut Context<'_>, item: u32, invalid: Invalid) -> Settled {
+    pub fn refused(
+        &mut self,
+        ctx: &mut Context<'_>,
+        item: u32,
+        rejection: BatchRejection,
+    ) -> Settled {
         self.stamps.prepared = ctx.now.instant;
         let Kind::Produce(produce) = &mut self.kind else {
             unreachable!("only a produce has batches prepared")
         };
-        if !produce.refused(item, invalid) {
+        if !produce.refused(item, rejection) {
             return Settled::Waiting;
         }
         settle_produce(produce, ctx)

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 use super::audit_trail::ChangeAuthor;
 use crate::acl::{AclOperation, AclResource};
+use crate::controller::schemas_topic;
 use crate::partitions::{Answer, Ask};
 use crate::protocol::messages::delete_records::{
     DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,
@@ -80,7 +81,7 @@ fn deletable(ctx: &Context<'_>, topic: &str, partition: i32) -> Result<TopicPart
     let id =
         ctx.view.topics.partition(topic, partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let entry = ctx.view.topics.by_name(topic).expect("it has partitions");
-    if entry.is_internal() {
+    if entry.is_internal() || schemas_topic::is_guarded(ctx.image, &ctx.view.settings, topic) {
         return Err(ErrorCode::InvalidTopicException);
     }
     let cleanup = &entry.settings.cleanup;

@@ -3,9 +3,10 @@
 //! other reports about slow disks by it, and it carries the self-test.
 
 use super::refusals::Reason;
+use super::schema_log;
 use crate::acl::{AclOperation, AclResource, CLUSTER_NAME};
 use crate::calls::broker::refuses_brokers;
-use crate::calls::{PAYLOAD_KIND, SELF_TEST_KIND};
+use crate::calls::{PAYLOAD_KIND, REGISTRY_GREETING_KIND, REGISTRY_TOPIC_KIND, SELF_TEST_KIND};
 use crate::coordinator::transaction::{TransactionRequest, TransactionResponse};
 use crate::partitions::{Answer, CoordinatorRequest};
 use crate::protocol::messages::describe_node::{DescribeNodeRequest, DescribeNodeResponse};
@@ -58,6 +59,8 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             return order(ctx, FigureWork::SelfTest(request.name.to_owned()), encode);
         }
         SELF_TEST_KIND => NodeAnswer::Refused((DENIED.0, "a self-test needs ALTER on the cluster")),
+        REGISTRY_GREETING_KIND => return schema_log::greet(ctx, frame),
+        REGISTRY_TOPIC_KIND => return schema_log::create_topic(ctx, frame),
         _ => return answer(ctx, frame, NodeQuery::of(&request), encode),
     };
     encode(ctx, answer);

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use crate::acl::{AclOperation, AclResource, CLUSTER_NAME};
 use crate::calls::arrays::{lists_of, nest};
 use crate::config::Endpoint;
-use crate::controller::{Allowance, Answer, Command, CreateTopicError, NewTopic};
+use crate::controller::{Allowance, Answer, Command, CreateTopicError, NewTopic, schemas_topic};
 use crate::metadata::{Broker, Image, PartitionState, Topic, validate_topic_name};
 use crate::partitions::is_internal;
 use crate::protocol::messages::metadata::{
@@ -89,6 +89,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let mut query = MetadataQuery { version, listener, operations, wanted, refused, view: None };
     let creates = request.allow_auto_topic_creation && ctx.view.settings.topic_creation.automatic;
     let mut topics = if creates { query.missing(ctx.image) } else { Vec::new() };
+    topics.retain(|it| !schemas_topic::is_guarded(ctx.image, &ctx.view.settings, &it.name));
     topics.retain(|NewTopic { name, .. }| {
         let is_allowed = ctx.sees(who, AclOperation::Describe, AclResource::Topic, name)
             && ctx.may_create_implicitly(who, name);

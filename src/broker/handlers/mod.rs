@@ -57,6 +57,7 @@ pub(crate) mod offset_for_leader_epoch;
 pub(crate) mod produce;
 pub(crate) mod raft_voters;
 pub(crate) mod refusals;
+mod schema_log;
 mod screening;
 pub(crate) mod share_delivery;
 pub(crate) mod share_groups;

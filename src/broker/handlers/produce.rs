@@ -14,13 +14,14 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
+use super::schema_log;
 use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::transaction::TransactionProtocol;
 use crate::metadata::{PartitionState, Topic};
 use crate::metrics::{Blame, DelayCause, Suspects};
 use crate::partitions::{
-    Answer, Ask, Job, LentBuffers, Prepared, SMALL_BYTES, TopicEntry, TransactionalWrite,
-    VerificationRequest, may_need_verification, recompressed,
+    Answer, Ask, BatchRejection, FAULTS_MAX, Job, LentBuffers, Prepared, SMALL_BYTES, TopicEntry,
+    TransactionalWrite, VerificationRequest, may_need_verification, recompressed,
 };
 use crate::planted::{Bug, planted};
 use crate::protocol::messages::produce::{
@@ -29,7 +30,7 @@ use crate::protocol::messages::produce::{
     TopicProduceResponse,
 };
 use crate::protocol::{ApiKey, Array, ErrorCode, Message as _, Records};
-use crate::record::{BatchHeader, FaultKind, Invalid, Rules, Validated, record_faults, validate};
+use crate::record::{BatchHeader, FaultKind, Invalid, Rules, Validated, record_faults};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::error::{
     append_error_code, invalid_batch_code, transaction_error_code, transaction_error_text,
@@ -49,8 +50,6 @@ const ADDS_PARTITIONS_FROM: i16 = 12;
 const ZSTD_FROM: i16 = 7;
 /// The one client that may write to internal topics, as in Kafka.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
-/// Maximum number of invalid records reported per batch, enough for a client to find its mistake.
-const FAULTS_MAX: usize = 100;
 /// Maximum topics plus partitions per request. A larger request would be mostly empty or would
 /// stall other clients.
 const PARTITIONS_MAX: usize = 100_000;
@@ -172,7 +171,7 @@ pub(crate) fn handle<P: From<Produce>>(ctx: &mut Context<'_>, frame: &Frame<'_>)
         {
             continue;
         }
-        produce.topic(ctx, frame, &data, transaction.as_ref());
+        produce.topic(ctx, frame, &data, transaction.as_ref(), request.millstream_log_end);
     }
     if produce.waiting > 0 {
         return Handled::Pending(produce.into());
@@ -301,6 +300,7 @@ impl Produce {
         frame: &Frame<'_>,
         data: &TopicProduceData<'_>,
         transaction: Option<&TransactionalWrite>,
+        log_end: i64,
     ) {
         let topics = &ctx.view.topics;
         let (entry, unknown) = if frame.version >= TOPIC_IDS_FROM {
@@ -325,11 +325,32 @@ impl Produce {
                     "acks must be -1, 0 or 1",
                 ))),
                 None => Some(Err(Refusal::new(unknown, "the topic does not exist"))),
+                Some(entry)
+                    if entry.holds_schemas && schema_log::decides_on_append(ctx, log_end) =>
+                {
+                    self.append_schemas(ctx, frame, entry, (&partition, log_end), item)
+                }
                 Some(entry) => self.partition(ctx, frame, entry, &partition, transaction, item),
             };
             self.waiting += u32::from(outcome.is_none());
             self.items[item].outcome = outcome;
         }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn append_schemas(
+        &self,
+        ctx: &mut Context<'_>,
+        frame: &Frame<'_>,
+        entry: &TopicEntry,
+        batch: (&PartitionProduceData<'_>, i64),
+        item: usize,
+    ) -> Option<Result<Appended, Box<Refusal>>> {
+        Some(match schema_log::conditional_append(ctx, frame, entry, batch) {
+            Ok((id, ask)) => self.outcome(answer_of!(ctx.ask(id, ask, item)?, Answer::Appended)),
+            Err((code, message)) => Err(Refusal::new(code, message)),
+        })
     }
 
     fn partition(
@@ -365,7 +386,7 @@ impl Produce {
             ctx.votes.count(ctx.view.placement.owner(id));
             let copy = self.buffers(ctx).copy(bytes);
             ctx.service.append_order().wait(route, reply, None, transaction.cloned());
-            let job = Job::prepare(route, reply, copy, rules, entry.compression());
+            let job = Job::prepare(route, reply, copy, rules, entry, ctx.view);
             ctx.service.outbound().prepare(job);
             None
         };
@@ -374,11 +395,11 @@ impl Produce {
         }
         let small = Rules { section_bytes_max: SMALL_BYTES, ..rules };
         let refused = |ctx: &mut Context<'_>, invalid| match invalid {
-            // The batch decompresses to too many bytes to validate inline, so use a worker.
-            Invalid::SectionTooLarge => by_job(ctx),
+            // A worker decompresses large batches, and finds out why a schema id is not known.
+            Invalid::SectionTooLarge | Invalid::SchemaId => by_job(ctx),
             _ => Some(Err(refusal(invalid, bytes, &small))),
         };
-        let validated = match validate(bytes, &small) {
+        let validated = match entry.validate(bytes, &small, &ctx.view.subjects) {
             Ok(validated) => validated,
             Err(invalid) => return refused(ctx, invalid),
         };
@@ -504,9 +525,15 @@ impl Produce {
 
     /// Records that a worker thread found a batch invalid. Returns `true` if all partitions now
     /// have their result.
-    pub(crate) fn refused(&mut self, item: u32, invalid: Invalid) -> bool {
-        let (code, message) = invalid_batch_code(invalid);
-        self.decide(item, Err(Refusal::new(code, message)))
+    pub(crate) fn refused(&mut self, item: u32, rejection: BatchRejection) -> bool {
+        let ((code, message), records) = match rejection {
+            BatchRejection::Invalid(invalid) => (invalid_batch_code(invalid), Vec::new()),
+            BatchRejection::Schemas { reason, records } => {
+                ((ErrorCode::InvalidRecord, reason.into()), records)
+            }
+            BatchRejection::Unchecked(_) => unreachable!("its partition answers"),
+        };
+        self.decide(item, Err(Box::new(Refusal { code, message, records })))
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {

@@ -15,8 +15,8 @@ use crate::membership::{
     forgotten_replicas, journal_entries, removed_topics,
 };
 use crate::metadata::{
-    Broker, ControllerNode, FeatureRanges, Image, Loader, MILLSTREAM_TIERING, MetadataRecord,
-    RESTORED_EPOCH,
+    Broker, ControllerNode, FeatureRanges, Image, Loader, MILLSTREAM_REGISTRY, MILLSTREAM_TIERING,
+    MetadataRecord, RESTORED_EPOCH,
 };
 use crate::partitions::ShardView;
 use crate::peers::ServedVersions;
@@ -117,6 +117,9 @@ impl Membership {
         let features = supported_features().into_iter();
         let mut features: FeatureRanges =
             features.map(|it| (it.name.to_owned(), (it.level_min, it.level_max))).collect_tree();
+        if node.view.settings.operation.registry_address.is_some() {
+            features.insert(MILLSTREAM_REGISTRY.to_owned(), (0, 1));
+        }
         let security = &node.view.settings.security;
         let security_protocols = security.protocol_codes(&broker.endpoints);
         let controller = settings.is_controller.then(|| ControllerNode {

@@ -4,13 +4,15 @@
 use super::coordinator_log::{self, LoadedBatches};
 use super::dead_letters::{LetterBatch, LetterOrder};
 use super::questions::{Ask, AskError, FoundRecord};
-use super::topics::Topics;
+use super::schema_check::{BatchRejection, SchemaCheck};
+use super::topics::{TopicEntry, Topics};
+use super::view::ShardView;
 use crate::io::MemoryRange;
 use crate::log::{CompactionStep, CompactionWork, FoundBatch, Ranges, TimestampTarget};
 use crate::record::{
     Batch, BatchHeader, Codec, Compression, DecompressError, HEADER_BYTES, Invalid, Rules,
-    SECTION_BYTES_MAX, SkimError, Skimmer, TimestampType, Validated, decompress, recompress,
-    validate,
+    SECTION_BYTES_MAX, SkimError, Skimmer, SubjectIndex, TimestampType, Validated, decompress,
+    recompress, validate, validate_with_schemas,
 };
 use crate::store::{Destination, Reply};
 use crate::types::{ConnectionId, ShardId, Timestamp, TopicPartition};
@@ -38,6 +40,7 @@ enum Work {
         bytes: MemoryRange,
         rules: Rules,
         compression: Option<Compression>,
+        schemas: Option<SchemaCheck>,
     },
     LoadedBatches(Vec<u8>),
     Compact(Box<CompactionStep>),
@@ -72,10 +75,12 @@ pub enum JobResult {
     Prepared {
         /// The connection that sent the batch.
         connection: ConnectionId,
-        prepared: Result<Prepared, Invalid>,
+        prepared: Result<Prepared, BatchRejection>,
         /// The job's [`Job::working_bytes_max`].
         working_bytes_max: usize,
     },
+    /// A batch has an unknown schema id. Its job runs again after [`Job::renew_subjects`].
+    AwaitsSchemas(Box<Job>),
     /// The result of one step of a compaction.
     Compacted(Box<CompactionWork>),
     /// A batch of dead letters; `None` if their records are damaged.
@@ -94,9 +99,18 @@ impl Job {
         reply: Reply,
         bytes: MemoryRange,
         rules: Rules,
-        compression: Option<Compression>,
+        entry: &TopicEntry,
+        view: &ShardView,
     ) -> Self {
-        Self { id, reply, work: Work::Prepare { connection, bytes, rules, compression } }
+        let (compression, schemas) = (entry.compression(), SchemaCheck::of(entry, view));
+        Self { id, reply, work: Work::Prepare { connection, bytes, rules, compression, schemas } }
+    }
+
+    /// Gives the job the registry's latest ids. `is_current` is false if it has failed to catch up.
+    pub fn renew_subjects(&mut self, index: SubjectIndex, is_current: bool) {
+        if let Work::Prepare { schemas: Some(check), .. } = &mut self.work {
+            check.renew(index, is_current);
+        }
     }
 
     /// Creates a job that decodes a coordinator's records from the batches in `bytes`.
@@ -161,8 +175,15 @@ impl Job {
             Work::LoadedBatches(bytes) => {
                 JobResult::LoadedBatches(coordinator_log::load_batches(&bytes))
             }
-            Work::Prepare { connection, bytes, rules, compression } => {
-                let prepared = prepare(&bytes, &rules, compression);
+            Work::Prepare { connection, ref bytes, rules, compression, ref schemas } => {
+                let prepared =
+                    match (prepare(bytes, &rules, compression, schemas.as_ref()), schemas) {
+                        (Err(Invalid::SchemaId), Some(check)) => match check.rejection(bytes) {
+                            Some(rejection) => Err(rejection),
+                            None => return JobResult::AwaitsSchemas(Box::new(self)),
+                        },
+                        (result, _) => result.map_err(BatchRejection::Invalid),
+                    };
                 JobResult::Prepared { connection, prepared, working_bytes_max }
             }
             Work::Letters(order) => JobResult::Letters(order.compose().map(Box::new)),
@@ -175,8 +196,12 @@ fn prepare(
     bytes: &MemoryRange,
     rules: &Rules,
     compression: Option<Compression>,
+    schemas: Option<&SchemaCheck>,
 ) -> Result<Prepared, Invalid> {
-    let validated = validate(bytes, rules)?;
+    let validated = match schemas {
+        Some(check) => validate_with_schemas(bytes, rules, &check.rules())?,
+        None => validate(bytes, rules)?,
+    };
     match compression {
         Some(compression) if validated.header.attributes.codec() != Ok(compression.codec()) => {
             recompressed(&validated, rules, compression)

@@ -15,6 +15,7 @@ mod leading;
 mod lending;
 mod outbound;
 mod questions;
+mod schema_check;
 mod serving;
 mod tiered;
 mod topics;
@@ -39,6 +40,8 @@ pub use self::questions::{
     ActiveProducer, Answer, Ask, AskError, Bounds, FollowerRead, FoundRecord, PartitionSize,
     ReadResult, TierBoundary,
 };
+pub use self::schema_check::BatchRejection;
+pub(crate) use self::schema_check::FAULTS_MAX;
 pub use self::tiered::{TierAsk, TierRequest};
 pub(crate) use self::topics::is_internal;
 pub use self::topics::{TopicEntry, Topics};

@@ -32,6 +32,10 @@ pub enum Ask {
     /// Record that this batch was rejected for lack of in-sync replicas, so that the partition
     /// expects the producer to retry it.
     RefuseUnreplicated(Box<BatchHeader>),
+    /// Like [`Ask::RefuseUnreplicated`], for a batch whose schema ids cannot be checked now.
+    RefuseUnchecked(Box<BatchHeader>),
+    /// Append a validated batch only at the base offset and in the leader epoch of its header.
+    AppendConditionally { header: Box<BatchHeader>, body: MemoryRange },
     /// Append a marker.
     EndTransaction(Marker),
     /// Read from an offset.

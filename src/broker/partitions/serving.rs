@@ -7,6 +7,7 @@ use super::questions::{
     ActiveProducer, Answer, Ask, AskError, Bounds, FoundRecord, PartitionSize, ReadResult,
 };
 use super::tiered::TierAsk;
+use crate::controller::schemas_topic;
 use crate::log::{FoundBatch, Parts, ReadError, ReadLimits, RunSearch, TimestampTarget};
 use crate::partition::{Partition, ReplicaRole, Timeline, Waiter};
 use crate::planted::{Bug, planted};
@@ -75,6 +76,13 @@ impl Partitions<'_> {
             Ask::RefuseUnreplicated(header) => {
                 self.store.partition_mut(slot).producers.refused(&header, self.now);
                 Some(AppendError::NotEnoughReplicas.into())
+            }
+            Ask::RefuseUnchecked(header) => {
+                self.store.partition_mut(slot).producers.refused(&header, self.now);
+                Some(AppendError::SchemasUnavailable.into())
+            }
+            Ask::AppendConditionally { header, body } => {
+                appended(self.store.append_conditionally(slot, &header, &body, reply, self.now))
             }
             Ask::ReadFromRack { rack, read } => self.read_from_rack(slot, &rack, &read, reply),
             Ask::Bounds { current_leader_epoch } => {
@@ -193,6 +201,9 @@ impl Partitions<'_> {
         if offset >= end.offset && partition.replica.is_stranded() {
             return Some(Answer::Read(Err(AskError::NotHere)));
         }
+        if !self.store.has_session(self.now.instant) && self.may_hide_schemas(partition, current) {
+            return Some(Answer::Read(Err(AskError::NotHere)));
+        }
         let checked = current
             .map_or(Ok(()), |current| check_leader(partition, current))
             .and_then(|()| check_last_fetched(partition, last_fetched, offset));
@@ -221,6 +232,18 @@ impl Partitions<'_> {
             ReadOutcome::Done(answer) => self.answer_read(id, reply, answer),
             ReadOutcome::Pending => None,
         }
+    }
+
+    /// A registry, which names the leader epoch, takes the high watermark of `_schemas` as proof that
+    /// no further schema exists. Without a session, another replica may lead by now.
+    #[cold]
+    fn may_hide_schemas(&self, partition: &Partition, known: Option<LeaderEpoch>) -> bool {
+        let (image, id) = (&self.view.image, partition.id);
+        known == Some(partition.leader_epoch)
+            && image
+                .topic(id.topic)
+                .is_some_and(|it| schemas_topic::is_guarded(image, &self.view.settings, &it.name))
+            && image.partition(id).is_some_and(|it| it.replicas.len() > 1)
     }
 
     #[inline(never)]
@@ -446,7 +469,10 @@ fn not_here(ask: &Ask, is_offline: bool) -> Option<Answer> {
         Ask::Append { .. } | Ask::EndTransaction(_) if is_offline => {
             Some(AppendError::Offline.into())
         }
-        Ask::Append { .. } | Ask::EndTransaction(_) => Some(AppendError::NotHere.into()),
+        Ask::Append { .. }
+        | Ask::AppendConditionally { .. }
+        | Ask::EndTransaction(_)
+        | Ask::RefuseUnchecked(_) => Some(AppendError::NotHere.into()),
         Ask::RefuseUnreplicated(_) => Some(AppendError::NotEnoughReplicas.into()),
         Ask::Read { .. } | Ask::ReadFromRack { .. } | Ask::Replicate(_) => {
             Some(Answer::Read(Err(error)))

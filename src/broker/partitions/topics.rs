@@ -6,10 +6,15 @@ use std::sync::Arc;
 
 use crate::config::{self, BrokerSettings, TierMode, Timestamps, TopicSettings};
 use crate::log::LogSettings;
-use crate::metadata::{Image, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, Topic};
+use crate::metadata::{
+    Image, OFFSETS_TOPIC, SCHEMAS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, Topic,
+};
 use crate::partition::{Durability, PartitionSettings};
 use crate::prng::Prng;
-use crate::record::{Codec, Compression, Rules, SECTION_BYTES_MAX, TimestampRule, Validation};
+use crate::record::{
+    Codec, Compression, Invalid, Rules, SECTION_BYTES_MAX, SubjectIndex, TimestampRule, Validated,
+    Validation, validate, validate_with_schemas,
+};
 use crate::types::{Map, PartitionIndex, Timestamp, TopicPartition, Uuid};
 
 /// Whether the topic is internal, so that clients may not write to it.
@@ -25,6 +30,10 @@ pub struct TopicEntry {
     pub settings: Arc<TopicSettings>,
     /// `Off` for an internal topic, and on a broker without tiered storage.
     pub tiering: TierMode,
+    /// Set for `_schemas`.
+    pub holds_schemas: bool,
+    /// The subjects of the keys and of the values, if any of them are validated.
+    pub(super) subjects: Option<Arc<[Option<String>; 2]>>,
     is_standalone: bool,
 }
 
@@ -57,10 +66,24 @@ impl TopicEntry {
                 }
             },
             validation: match broker.storage.validation {
-                config::Validation::Header => Validation::HeaderOnly,
-                config::Validation::Full => Validation::Full,
+                config::Validation::Header if self.subjects.is_none() => Validation::HeaderOnly,
+                _ => Validation::Full,
             },
             now,
+        }
+    }
+
+    /// Validates a client's batch, with its schema ids if the topic demands them.
+    #[inline(always)]
+    pub(crate) fn validate<'a>(
+        &self,
+        bytes: &'a [u8],
+        rules: &Rules,
+        index: &SubjectIndex,
+    ) -> Result<Validated<'a>, Invalid> {
+        match &self.subjects {
+            None => validate(bytes, rules),
+            Some(subjects) => validate_with_schemas(bytes, rules, &index.rules(subjects)),
         }
     }
 
@@ -109,9 +132,10 @@ impl TopicEntry {
             true => segments.age_max.min(cleanup.compaction_lag_max),
             false => segments.age_max,
         };
-        // Internal topics and dead letters ignore memory durability and always wait for the disk.
+        // Internal topics, schemas and dead letters ignore memory durability and wait for the disk.
         let memory = self.settings.durability == config::Durability::Memory
             && !self.is_internal()
+            && !self.holds_schemas
             && !self.settings.takes_dead_letters;
         PartitionSettings {
             log: LogSettings {
@@ -139,6 +163,12 @@ impl TopicEntry {
         let mut dice = Prng::new(high ^ low.rotate_left(32) ^ partition.get() as u64);
         Duration::from_millis(dice.below(bound))
     }
+}
+
+fn validated_subjects(topic: &str, settings: &TopicSettings) -> Option<Arc<[Option<String>; 2]>> {
+    let keys = settings.validates_keys.then(|| format!("{topic}-key"));
+    let values = settings.validates_values.then(|| format!("{topic}-value"));
+    (keys.is_some() || values.is_some()).then(|| Arc::new([keys, values]))
 }
 
 #[derive(Debug, Default)]
@@ -203,6 +233,8 @@ impl Topics {
             let entry = TopicEntry {
                 topic: Arc::clone(topic),
                 tiering: if may_tier { settings.tiering.mode } else { TierMode::Off },
+                holds_schemas: *topic.name == *SCHEMAS_TOPIC,
+                subjects: validated_subjects(&topic.name, &settings),
                 settings: Arc::new(settings),
                 is_standalone: broker.cluster.is_none(),
             };
@@ -237,6 +269,8 @@ mod tests {
             .collect();
         TopicEntry {
             tiering: TierMode::Off,
+            holds_schemas: name == SCHEMAS_TOPIC,
+            subjects: None,
             is_standalone: true,
             settings: Arc::new(TopicSettings::resolve(&settings, &broker(&[])).unwrap()),
             topic: Arc::new(Topic {
@@ -333,6 +367,7 @@ mod tests {
         assert_eq!(durability("a", &[]), Durability::Disk);
         assert_eq!(durability("a", &[memory]), Durability::Memory);
         assert_eq!(durability("a", &[memory, ("flush.messages", "1")]), Durability::Memory);
+        assert_eq!(durability("_schemas", &[memory]), Durability::Disk);
         assert_eq!(durability("__consumer_offsets", &[memory]), Durability::Disk);
     }
 

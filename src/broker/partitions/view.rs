@@ -7,6 +7,7 @@ use crate::balance::Placement;
 use crate::config::{BrokerSettings, Endpoint};
 use crate::metadata::Image;
 use crate::peers::ServedVersions;
+use crate::record::SubjectIndex;
 use crate::types::{Address, Instant, NodeId, Offset, ShardId};
 
 /// This broker's node id, endpoints and rack.
@@ -57,6 +58,8 @@ pub struct ShardView {
     pub cluster: ClusterView,
     /// The topics with their settings resolved.
     pub topics: Topics,
+    /// The schema ids that this node's registry has published last.
+    pub subjects: SubjectIndex,
     /// Set once the shard accepts connections. It stays set during the shutdown.
     pub serving: bool,
     pub stopping: bool,

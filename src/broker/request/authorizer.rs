@@ -9,6 +9,7 @@ use super::context::{Context, Frame};
 use crate::acl::{AclOperation, AclResource, Acls, CLUSTER_NAME};
 use crate::audit::{AccessOutcome, AuditBuffer, AuditEvent, bounded};
 use crate::config::AuthorizerSettings;
+use crate::controller::schemas_topic;
 use crate::coordinator::group::TopicScreen;
 use crate::planted::{Bug, planted};
 use crate::protocol::{ApiKey, ErrorCode};
@@ -260,6 +261,22 @@ impl Context<'_> {
         }
     }
 
+    /// A node's schema registry needs no ACL on `_schemas`: CLUSTER_ACTION is enough.
+    #[cold]
+    fn acts_as_registry(
+        &mut self,
+        who: &Requester,
+        operation: AclOperation,
+        (resource, name): (AclResource, Option<&str>),
+    ) -> bool {
+        use AclOperation::{ClusterAction, Create, Describe, Read, Write};
+        resource == AclResource::Topic
+            && matches!(operation, Create | Describe | Read | Write)
+            && name.is_some_and(|it| schemas_topic::is_guarded(self.image, &self.view.settings, it))
+            && (who.is_own_registry()
+                || self.view.cluster.is_member && self.holds_on_cluster(who, ClusterAction))
+    }
+
     #[inline(never)]
     fn check(
         &mut self,
@@ -274,6 +291,9 @@ impl Context<'_> {
         let is_listing = on_denial == OnDenial::Hides;
         let is_allowed =
             self.state.authorizer.decide(rules, who, operation, (resource, name), is_listing);
+        if !is_allowed && !is_listing && self.acts_as_registry(who, operation, (resource, name)) {
+            return true;
+        }
         let outcome = match on_denial {
             OnDenial::Hides => return is_allowed || !settings.enforces,
             OnDenial::FallsBack if !is_allowed => return false,

@@ -18,13 +18,14 @@ type Message = Cow<'static, str>;
 
 /// Returns the error code and message for an invalid batch.
 pub(crate) fn invalid_batch_code(invalid: Invalid) -> (ErrorCode, Message) {
+    use ErrorCode::InvalidRecord;
     let (code, text) = match invalid {
-        Invalid::Incomplete => (ErrorCode::InvalidRecord, "there is no complete record batch"),
+        Invalid::Incomplete => (InvalidRecord, "there is no complete record batch"),
         Invalid::MoreThanOneBatch => {
-            (ErrorCode::InvalidRecord, "a partition's records are more than one batch")
+            (InvalidRecord, "a partition's records are more than one batch")
         }
         Invalid::OldFormat => (
-            ErrorCode::InvalidRecord,
+            InvalidRecord,
             "message formats 0 and 1 are not accepted: use a client that writes format 2",
         ),
         Invalid::UnknownFormat => (ErrorCode::CorruptMessage, "there is no such message format"),
@@ -36,7 +37,7 @@ pub(crate) fn invalid_batch_code(invalid: Invalid) -> (ErrorCode, Message) {
         Invalid::UnknownCodec => {
             (ErrorCode::UnsupportedCompressionType, "there is no such compression codec")
         }
-        Invalid::BaseOffset => (ErrorCode::InvalidRecord, "the base offset of a batch must be 0"),
+        Invalid::BaseOffset => (InvalidRecord, "the base offset of a batch must be 0"),
         Invalid::TooLarge => {
             (ErrorCode::MessageTooLarge, "the batch is larger than the topic's max.message.bytes")
         }
@@ -45,28 +46,24 @@ pub(crate) fn invalid_batch_code(invalid: Invalid) -> (ErrorCode, Message) {
             "the records are larger without their compression than this broker takes",
         ),
         Invalid::RecordTooLarge => {
-            (ErrorCode::InvalidRecord, "a record exceeds max.decompressed.message.bytes")
+            (InvalidRecord, "a record exceeds max.decompressed.message.bytes")
         }
         Invalid::Checksum => (ErrorCode::CorruptMessage, "the checksum does not match the batch"),
-        Invalid::Attributes => {
-            (ErrorCode::InvalidRecord, "the batch has attributes that clients may not set")
-        }
-        Invalid::Control => (ErrorCode::InvalidRecord, "clients may not write control records"),
+        Invalid::Attributes => (InvalidRecord, "the batch has attributes that clients may not set"),
+        Invalid::Control => (InvalidRecord, "clients may not write control records"),
         Invalid::Transactional => (
             ErrorCode::TransactionalIdAuthorizationFailed,
             "the batch is transactional, the request is not",
         ),
-        Invalid::RecordCount => {
-            (ErrorCode::InvalidRecord, "the batch has a senseless record count")
-        }
+        Invalid::RecordCount => (InvalidRecord, "the batch has a senseless record count"),
         Invalid::LastOffsetDelta => {
-            (ErrorCode::InvalidRecord, "the last offset does not fit the record count")
+            (InvalidRecord, "the last offset does not fit the record count")
         }
-        Invalid::ProducerId => (ErrorCode::InvalidRecord, "the batch has a senseless producer id"),
+        Invalid::ProducerId => (InvalidRecord, "the batch has a senseless producer id"),
         Invalid::ProducerEpoch => {
             (ErrorCode::InvalidProducerEpoch, "the batch has a negative producer epoch")
         }
-        Invalid::Sequence => (ErrorCode::InvalidRecord, "the batch has a negative sequence number"),
+        Invalid::Sequence => (InvalidRecord, "the batch has a negative sequence number"),
         Invalid::TimestampType => {
             (ErrorCode::InvalidTimestamp, "clients may not set the timestamp type")
         }
@@ -75,13 +72,12 @@ pub(crate) fn invalid_batch_code(invalid: Invalid) -> (ErrorCode, Message) {
             "a timestamp is too far from the broker's time: see message.timestamp.before.max.ms \
              and message.timestamp.after.max.ms",
         ),
-        Invalid::KeyMissing => {
-            (ErrorCode::InvalidRecord, "the topic is compacted: every record needs a key")
-        }
-        Invalid::Record(_) => (ErrorCode::InvalidRecord, "a record is not encoded as it must be"),
-        Invalid::Corrupt => (ErrorCode::InvalidRecord, "the records cannot be decompressed"),
+        Invalid::KeyMissing => (InvalidRecord, "the topic is compacted: every record needs a key"),
+        Invalid::Record(_) => (InvalidRecord, "a record is not encoded as it must be"),
+        Invalid::Corrupt => (InvalidRecord, "the records cannot be decompressed"),
+        Invalid::SchemaId => (InvalidRecord, "a record has no valid schema id"),
         Invalid::LinkedBlocks => (
-            ErrorCode::InvalidRecord,
+            InvalidRecord,
             "Kafka's consumers cannot read LZ4 with linked blocks: let the client write independent ones",
         ),
     };
@@ -140,6 +136,12 @@ pub(crate) fn append_error_code(error: AppendError) -> (ErrorCode, Message) {
         AppendError::Stalled => (
             ErrorCode::KafkaStorageError,
             "the disk of the partition does not respond: appends go on when it does",
+        ),
+        AppendError::LogEndMoved => (ErrorCode::OffsetOutOfRange, "the log has another end by now"),
+        // NOT_ENOUGH_REPLICAS is used only because it makes the producer retry at the same leader.
+        AppendError::SchemasUnavailable => (
+            ErrorCode::NotEnoughReplicas,
+            "the schema registry is loading or cannot read _schemas, so ids cannot be checked: retry",
         ),
         AppendError::Stopping => (ErrorCode::NotLeaderOrFollower, "the broker is stopping"),
         AppendError::Barred(barrier) => (ErrorCode::KafkaStorageError, barrier_message(barrier)),
@@ -325,6 +327,7 @@ pub(crate) fn delete_topic_error_code(error: DeleteTopicError) -> ErrorCode {
         DeleteTopicError::UnknownName => ErrorCode::UnknownTopicOrPartition,
         DeleteTopicError::UnknownId => ErrorCode::UnknownTopicId,
         DeleteTopicError::Duplicate | DeleteTopicError::Unclear => ErrorCode::InvalidRequest,
+        DeleteTopicError::Schemas => ErrorCode::PolicyViolation,
         DeleteTopicError::Disabled => ErrorCode::TopicDeletionDisabled,
         DeleteTopicError::Exhausted(_) => ErrorCode::ThrottlingQuotaExceeded,
     }
@@ -343,6 +346,7 @@ pub(crate) fn create_partitions_error_code(error: &CreatePartitionsError) -> Err
         CreatePartitionsError::Groups
         | CreatePartitionsError::Transactions
         | CreatePartitionsError::ShareStates
+        | CreatePartitionsError::Schemas
         | CreatePartitionsError::TooMany => ErrorCode::PolicyViolation,
         CreatePartitionsError::Exhausted(_) => ErrorCode::ThrottlingQuotaExceeded,
     }

@@ -12,10 +12,10 @@ use crate::coordinator::transaction::TransactionResponse;
 use crate::io::DiskResult;
 use crate::node::{BOOT_DISK, DIRECTORIES_DISK, JOURNAL_DISK, QUORUM_DISK};
 use crate::partitions::{
-    Answer, Ask, CoordinatorQuestion, HeldQuestion, Job, JobResult, Outbound, Prepared, Question,
+    Answer, Ask, BatchRejection, CoordinatorQuestion, HeldQuestion, Job, JobResult, Outbound,
+    Prepared, Question,
 };
 use crate::protocol::ApiKey;
-use crate::record::Invalid;
 use crate::store::{Destination, Owner, Reply, StoreEvent};
 use crate::tier::BucketResult;
 use crate::types::{ConnectionId, LeaderEpoch, Now, ShardId, TopicPartition};
@@ -304,6 +304,7 @@ impl Shard {
                     self.effects.fail(fault);
                 }
             }
+            JobResult::AwaitsSchemas(job) => self.effects.push(Effect::AwaitSchemas(job)),
             JobResult::Prepared { connection, prepared, working_bytes_max } => {
                 let lending = &mut self.service.outbound().lending;
                 lending.job_ended(working_bytes_max);
@@ -324,18 +325,23 @@ impl Shard {
         now: Now,
         route: (ConnectionId, TopicPartition),
         reply: Reply,
-        prepared: Result<Prepared, Invalid>,
+        prepared: Result<Prepared, BatchRejection>,
     ) {
-        let invalid = prepared.as_ref().err().copied();
-        if let Some(request) = self.service.append_order().job_ended(route, reply, prepared.ok()) {
+        let (batch, rejection) = prepared.map_or_else(|it| (None, Some(it)), |it| (Some(it), None));
+        if let Some(request) = self.service.append_order().job_ended(route, reply, batch) {
             self.service.at(now, &self.view).verify_batch(route, reply, request);
         }
-        // Report an invalid batch to its request, unless the client has disconnected.
-        if let Some(invalid) = invalid
+        if let Some(BatchRejection::Unchecked(header)) = rejection {
+            // The partition must expect the retry before it sees the producer's next batch.
+            let ask = Ask::RefuseUnchecked(header);
+            if let Some(answer) = self.service.at(now, &self.view).ask(route.1, ask, reply) {
+                self.deliver(now, reply, answer);
+            }
+        } else if let Some(rejection) = rejection
             && let Some(operation) = self.operations.get_mut(reply.key)
         {
             let mut context = context!(self, now, reply.key, operation);
-            let settled = operation.refused(&mut context, reply.item, invalid);
+            let settled = operation.refused(&mut context, reply.item, rejection);
             self.settled(now, reply.key, settled);
         }
         self.append_ready(now, route);
@@ -455,6 +461,9 @@ impl Shard {
                 self.with_delivery(now, move |host| host.letter_file_read(token, result))
             }
             Owner::Outside(PROBE_DISK) => self.disk_host().probe_answered(now, token, result),
+            Owner::Outside(super::tiering::SCHEMAS_BACKUP_DISK) => {
+                self.with_tiering(now, move |host| host.schema_file_read(result))
+            }
             Owner::Outside(_) => {
                 self.with_coordinators(now, move |host| host.loading_part_read(now, token, result))
             }

@@ -380,10 +380,11 @@ impl Connections {
 
     /// Marks all uncounted connections as counted and returns them, sorted by id.
     pub(super) fn take_uncounted(&mut self) -> Vec<(ConnectionId, IpAddr)> {
-        let uncounted =
-            self.connections.iter_mut().map(|(_, entry)| entry).filter(|(_, open)| {
-                !open.is_counted && open.session.party != Party::ControllerClient
-            });
+        let uncounted = self
+            .connections
+            .iter_mut()
+            .map(|(_, entry)| entry)
+            .filter(|(_, open)| !open.is_counted && open.session.counts_for_limits());
         let mut uncounted: Vec<_> = uncounted
             .map(|(id, open)| {
                 open.is_counted = true;

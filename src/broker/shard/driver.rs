@@ -22,6 +22,7 @@ use crate::metrics::{Histogram, Metrics};
 use crate::node::ClusterNode;
 use crate::protocol::ApiKey;
 use crate::quota::Limits;
+use crate::record::SubjectIndex;
 use crate::replication::{DiskConditions, ReplicationFigures};
 use crate::store::{Store, StoreFigures};
 use crate::types::{ConnectionId, Instant, Now, ShardId};
@@ -211,6 +212,11 @@ impl Shard {
     /// The lowest limit of the latency objectives, if the shard has connections.
     pub fn tightest_limit(&self) -> Option<Duration> {
         self.view.topics.tightest_limit().filter(|_| self.connections.len() > 0)
+    }
+
+    /// Sets the schema ids against which records are validated.
+    pub fn set_subjects(&mut self, subjects: SubjectIndex) {
+        self.view.subjects = subjects;
     }
 
     pub fn store_figures(&self) -> &StoreFigures {

@@ -64,6 +64,8 @@ pub enum Effect {
     },
     /// Run a job on a worker thread; the result returns as an input.
     Compute(Box<Job>),
+    /// Let the schema registry catch up, call [`Job::renew_subjects`], and run the job.
+    AwaitSchemas(Box<Job>),
     /// The result of the oldest [`Input::LookUp`](super::Input::LookUp). An entry is `None` if the
     /// record is missing or has no timestamp.
     Timestamps(Vec<Option<Timestamp>>),

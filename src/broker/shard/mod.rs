@@ -236,6 +236,7 @@ impl Shard {
                 settings,
                 image: Arc::new(Image::new(Uuid::ZERO)),
                 topics: Topics::default(),
+                subjects: Default::default(),
                 serving: false,
                 stopping: false,
             },

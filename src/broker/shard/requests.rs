@@ -12,6 +12,7 @@ use super::timing::newest_record;
 use super::trials::{self, TrialHost, TrialStep};
 use super::{Effect, Message, Shard};
 use crate::balance::Affinity;
+use crate::calls::REGISTRY_LISTENER;
 use crate::connection::{
     FrameError, LENGTH_BYTES, Received, Response, Turn, next_frame, write_out,
 };
@@ -24,7 +25,7 @@ use crate::protocol::{ApiKey, CallFailure, ErrorCode};
 use crate::quota::Verdict;
 use crate::request::{Access, Handled, LARGE_RESPONSE_BYTES, Mutations, Subject};
 use crate::trace::Event;
-use crate::types::{ClientFault, ConnectionId, LoginStep, Now, ShardId};
+use crate::types::{ClientFault, ConnectionId, LoginStep, Now, Requester, ShardId};
 
 /// The outcome of handling a frame.
 enum Flow {
@@ -52,6 +53,8 @@ impl Shard {
         let mut names = settings.cluster.iter().flat_map(|it| &it.controller_listener_names);
         let party = if names.any(|name| **name == *listener) {
             Party::ControllerClient
+        } else if *listener == *REGISTRY_LISTENER {
+            Party::Broker
         } else {
             Party::Client
         };
@@ -59,6 +62,9 @@ impl Shard {
         self.metrics.connections_opened += 1;
         let affinity = Affinity::new(self.view.shard, now.instant);
         let mut session = self.connections.new_session(peer, listener, party);
+        if *session.listener == *REGISTRY_LISTENER {
+            session.requester = Requester::own_registry();
+        }
         if let Some(security) = settings.security.listeners.get(&*session.listener) {
             session.login = security.protocol.has_sasl().then(Box::default);
             self.logins.opened(now.instant, connection);

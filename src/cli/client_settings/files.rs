@@ -7,6 +7,7 @@ use std::{env, fs};
 use clap_complete::engine::CompletionCandidate;
 
 use super::layer::{Layer, is_used};
+use super::registry::is_of_registry;
 use crate::cli::CliError;
 use crate::cli::serve::surroundings::Process;
 use crate::config::{Properties, provided_values};
@@ -57,7 +58,10 @@ pub(super) fn read_profile(option: &str, name: &str) -> Result<Layer, CliError> 
     let mut layer = read_file(option, &path)?;
     for (name, property) in &mut layer.properties {
         let value = &mut property.value.0;
-        if name.ends_with(".location") && Path::new(value).is_relative() && !value.is_empty() {
+        if name.ends_with(".location")
+            && Path::new(value).is_relative()
+            && !matches!(value.as_str(), "" | "probe")
+        {
             *value = path.with_file_name("").join(&*value).to_string_lossy().into_owned();
         }
     }
@@ -70,9 +74,12 @@ pub(super) fn read_file(option: &str, path: &Path) -> Result<Layer, CliError> {
     let properties = Properties::parse_bytes(&file, &bytes)
         .map_err(|error| CliError::Message(error.to_string()))?;
     let mut layer = Layer::default();
-    for (name, value) in
-        provided_values(&properties, &Process, is_used).map_err(CliError::Message)?
-    {
+    let mut values = provided_values(&properties, &Process, is_used).map_err(CliError::Message)?;
+    match provided_values(&properties, &Process, is_of_registry) {
+        Ok(more) => values.extend(more),
+        Err(problem) => layer.registry_problem = Some(problem),
+    }
+    for (name, value) in values {
         layer.set(&name, value.trim().to_owned(), format!("{name} in {file}"))?;
     }
     Ok(layer)

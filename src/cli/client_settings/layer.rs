@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    ADMIN_ADDRESS, ADMIN_TOKEN, BOOTSTRAP_SERVERS, JAAS, MECHANISM, PASSWORD, TOKEN, USER,
+    ADMIN_ADDRESS, ADMIN_TOKEN, BOOTSTRAP_SERVERS, JAAS, MECHANISM, PASSWORD, TOKEN, USER, registry,
 };
 use crate::cli::CliError;
 use crate::config::{Secret, SecurityProtocol};
@@ -66,6 +66,8 @@ pub(super) struct Layer {
     /// `None` leaves the choice to the sources of lower rank.
     pub(super) has_tls: Option<bool>,
     pub(super) has_sasl: Option<bool>,
+    /// Why a property of the registry could not be read. It fails only commands that need a registry.
+    pub(super) registry_problem: Option<String>,
 }
 
 impl Layer {
@@ -75,6 +77,7 @@ impl Layer {
         value: String,
         written: String,
     ) -> Result<(), CliError> {
+        let name = registry::unprefixed(name);
         let name = SYNONYMS.iter().find(|(other, _)| *other == name).map_or(name, |(_, it)| it);
         let value = match (name, value.trim()) {
             (PROTOCOL, text) => {
@@ -104,6 +107,7 @@ impl Layer {
 
     /// Adds the properties of a source of lower rank, where this one leaves them open.
     pub(super) fn complete_from(&mut self, mut lower: Self) {
+        registry::drop_replaced(self, &mut lower);
         if self.has(USER)
             && let Some(mechanism) = lower.properties.remove(OTHERS_MECHANISM)
         {
@@ -127,6 +131,7 @@ impl Layer {
         }
         lower.properties.append(&mut self.properties);
         self.properties = lower.properties;
+        self.registry_problem = self.registry_problem.take().or(lower.registry_problem);
         self.has_tls = self.has_tls.or(lower.has_tls);
         self.has_sasl = self.has_sasl.or(lower.has_sasl);
     }

@@ -7,13 +7,14 @@
 mod files;
 mod layer;
 mod options;
+mod registry;
 
 use std::sync::Arc;
 use std::{env, fs};
 
 pub(super) use self::files::profile_path;
 use self::layer::Layer;
-pub(super) use self::options::ClientOptions;
+pub(super) use self::options::{ClientOptions, SourceOptions};
 use super::{CliError, password};
 use crate::config::{SecurityOptions, SecurityProtocol};
 use crate::security::connector::Connector;

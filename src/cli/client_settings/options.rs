@@ -12,6 +12,7 @@ use clap_complete::engine::ArgValueCompleter;
 
 use super::files::complete_profile;
 use super::layer::{Layer, is_used};
+use super::registry::{REGISTRY_URL, USER_INFO, is_of_registry};
 use super::{MECHANISM, PASSWORD, TOKEN, USER};
 use crate::cli::{CliError, password};
 use crate::config::{SASL_MECHANISMS, Secret, shown_argument};
@@ -66,10 +67,74 @@ pub(in crate::cli) struct ClientOptions {
     #[arg(skip)]
     tls_key_password: Option<Secret>,
     #[arg(skip)]
+    registry_urls: Option<Secret>,
+    #[arg(skip)]
+    registry_user_info: Option<Secret>,
+    /// The start of the options' names in messages.
+    #[arg(skip)]
+    option_prefix: &'static str,
+    #[arg(skip)]
     is_environment: bool,
     /// Set for a second cluster, which must not get the first one's login.
     #[arg(skip)]
     pub(in crate::cli) ignores_environment: bool,
+}
+
+/// How to connect to the source of a copy. It gets none of the target's options and variables.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Connection to the source")]
+pub(in crate::cli) struct SourceOptions {
+    /// Read the source's TLS settings and login from this profile
+    #[arg(long, value_name = "NAME", add = ArgValueCompleter::new(complete_profile))]
+    source_profile: Option<String>,
+    /// Read them from a properties file, such as one with basic.auth.user.info
+    #[arg(long, value_name = "FILE")]
+    source_command_config: Option<PathBuf>,
+    /// Trust these certificate authorities instead of the system's
+    #[arg(long, value_name = "FILE")]
+    source_tls_ca: Option<PathBuf>,
+    /// Present this client certificate
+    #[arg(long, value_name = "FILE")]
+    source_tls_cert: Option<PathBuf>,
+    /// The certificate's private key
+    #[arg(long, value_name = "FILE", requires = "source_tls_cert")]
+    source_tls_key: Option<PathBuf>,
+    /// Log in as this user; a terminal is asked for a missing password
+    #[arg(long, value_name = "NAME")]
+    source_user: Option<String>,
+    /// Read the password from this file
+    #[arg(long, value_name = "FILE", requires = "source_user")]
+    source_password_file: Option<PathBuf>,
+    /// Log in with the bearer token in this file
+    #[arg(long, value_name = "FILE", conflicts_with = "source_user")]
+    source_token_file: Option<PathBuf>,
+}
+
+impl SourceOptions {
+    pub(in crate::cli) fn client_options(&self) -> Result<ClientOptions, CliError> {
+        let ask = |user: &String| {
+            let password = password::prompt(&format!("Password of {user} at the source"))?;
+            password.map(Secret).ok_or_else(|| {
+                failure!("no password for user {user}: add --source-password-file FILE")
+            })
+        };
+        let without_password =
+            self.source_user.as_ref().filter(|_| self.source_password_file.is_none());
+        Ok(ClientOptions {
+            profile: self.source_profile.clone(),
+            command_config: self.source_command_config.clone(),
+            tls_ca: self.source_tls_ca.clone(),
+            tls_cert: self.source_tls_cert.clone(),
+            tls_key: self.source_tls_key.clone(),
+            login_user: self.source_user.clone(),
+            password: without_password.map(ask).transpose()?,
+            password_file: self.source_password_file.clone(),
+            token_file: self.source_token_file.clone(),
+            option_prefix: "source-",
+            ignores_environment: true,
+            ..ClientOptions::default()
+        })
+    }
 }
 
 fn secret(text: &str) -> Result<Secret, String> {
@@ -89,6 +154,10 @@ pub(super) fn variable_of(option: &str) -> String {
 impl ClientOptions {
     pub(in crate::cli) fn names_a_file(&self) -> bool {
         self.profile.is_some() || self.command_config.is_some()
+    }
+
+    pub(in crate::cli) fn names_a_login(&self) -> bool {
+        self.login_user.is_some() || self.token_file.is_some()
     }
 
     /// Reads the variables. An empty one counts as unset.
@@ -116,6 +185,9 @@ impl ClientOptions {
             sasl_mechanism: text("sasl-mechanism"),
             token: text("token").map(Secret),
             tls_key_password: text("tls-key-password").map(Secret),
+            registry_urls: text("registry").map(Secret),
+            registry_user_info: text("registry-user-info").map(Secret),
+            option_prefix: "",
             is_environment: true,
             ignores_environment: false,
         })
@@ -132,7 +204,11 @@ impl ClientOptions {
 
     /// The name of an option or its variable, for messages.
     pub(super) fn written(&self, option: &str) -> String {
-        if self.is_environment { variable_of(option) } else { format!("--{option}") }
+        if self.is_environment {
+            variable_of(option)
+        } else {
+            format!("--{}{option}", self.option_prefix)
+        }
     }
 
     /// Translates the options into client properties.
@@ -153,6 +229,8 @@ impl ClientOptions {
             ("password-file", PASSWORD, in_file("password-file", &self.password_file)?),
             ("token", TOKEN, secret(&self.token)),
             ("token-file", TOKEN, in_file("token-file", &self.token_file)?),
+            ("registry", REGISTRY_URL, secret(&self.registry_urls)),
+            ("registry-user-info", USER_INFO, secret(&self.registry_user_info)),
             ("sasl-mechanism", MECHANISM, self.sasl_mechanism.as_deref().map(str::to_uppercase)),
         ] {
             if let Some(value) = value {
@@ -164,7 +242,7 @@ impl ClientOptions {
         for (name, value) in &self.command_property {
             // After a colon or a blank, the name has run into a value that contains `=`.
             let is_joined = name.contains([':', ' ']);
-            if is_joined || !is_used(name) {
+            if is_joined || !(is_used(name) || is_of_registry(name)) {
                 let name = if is_joined { shown_argument(name) } else { name.clone() };
                 bail!(
                     "-X {name}: expected bootstrap.servers, security.protocol, or a name that starts \

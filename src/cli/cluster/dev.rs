@@ -31,6 +31,13 @@ const VOTERS_MAX: usize = 3;
 const LOG_LINES_SHOWN: usize = 5;
 /// Validity of the nodes' certificate, which is issued at each start.
 const CERTIFICATE_DAYS: u32 = 365;
+const DEFAULT_PORT: u16 = 9092;
+const REGISTRY_SETTING: &str = "schema.registry.listen";
+/// The port at which serializers look for a schema registry by default.
+const REGISTRY_PORT: u16 = 8081;
+/// The registry's offset from any other `--port`. The ports just above a node's own stay free for
+/// another cluster.
+const REGISTRY_OFFSET: u16 = 89;
 const KEY_STORE: &str = "node.pem";
 const ADMIN_PROPERTIES: &str = "admin.properties";
 const CLIENT_PROPERTIES: &str = "client.properties";
@@ -53,9 +60,9 @@ pub(super) struct DevArgs {
     /// The directory for the data, settings and logs of the nodes
     #[arg(long, short, value_name = "DIR", default_value = "millstream-dev")]
     data: PathBuf,
-    /// The first node's port for clients; the next two are its controller and admin port. Each further
-    /// node adds 100
-    #[arg(long, short, value_name = "PORT", default_value_t = 9092,
+    /// The first node's port for clients; the next two are its controller and admin port. Its schema
+    /// registry is at 8081, or 89 above another PORT. Each further node adds 100
+    #[arg(long, short, value_name = "PORT", default_value_t = DEFAULT_PORT,
         value_parser = clap::value_parser!(u16).range(1..=62_000))]
     port: u16,
     /// A setting of all nodes; may be given several times
@@ -113,12 +120,13 @@ impl Drop for DevNodes {
 pub(super) fn run(args: &DevArgs) -> Result<(), CliError> {
     let (signals, begun) = (Signals::register()?, Instant::now());
     args.check()?;
+    let registries = args.registries()?;
     let security = args.secure.then(|| args.write_credentials()).transpose()?;
     let security = security.as_ref();
     let mut nodes = DevNodes(Vec::new());
     for node in 1..=args.nodes {
         let child = args
-            .spawn(node, security)
+            .spawn(node, security, registries.get(usize::from(node - 1)))
             .map_err(|error| CliError::io(args.data.display(), &error))?;
         nodes.0.push((node, child));
     }
@@ -138,7 +146,7 @@ pub(super) fn run(args: &DevArgs) -> Result<(), CliError> {
             // that the user has removed never rejoins.
             None if args.is_ready(!is_slow, security).unwrap_or(false) => {
                 is_ready = true;
-                print(args.greeting(&nodes, begun.elapsed()))?;
+                print(args.greeting(&nodes, &registries, begun.elapsed()))?;
             }
             None if !is_slow && begun.elapsed() > SLOW_START => {
                 is_slow = true;
@@ -194,6 +202,45 @@ impl DevArgs {
         Ok(())
     }
 
+    /// The address of each node's schema registry; none if `--set` turns it off. An address in
+    /// `--set` is the first node's. Without one, a busy port is replaced by a free one.
+    fn registries(&self) -> Result<Vec<String>, CliError> {
+        let given = self.set.iter().rfind(|(name, _)| name == REGISTRY_SETTING);
+        let invalid = || failure!("--set {REGISTRY_SETTING}: expected HOST:PORT of the first node");
+        let (host, first) = match given.map(|(_, value)| value.trim()) {
+            Some("") => return Ok(Vec::new()),
+            Some(address) => {
+                let (host, port) = address.rsplit_once(':').ok_or_else(invalid)?;
+                let host = if host.is_empty() { "0.0.0.0" } else { host };
+                (host, port.parse::<u16>().map_err(|_| invalid())?)
+            }
+            None if self.port == DEFAULT_PORT => ("127.0.0.1", REGISTRY_PORT),
+            None => ("127.0.0.1", self.port + REGISTRY_OFFSET),
+        };
+        // The probes stay open until all ports are chosen, so that no two nodes get the same one.
+        let (mut probes, mut addresses) = (Vec::new(), Vec::new());
+        for index in 0..self.nodes {
+            let step = if first == 0 { 0 } else { PORT_STEP * index };
+            let wanted = format!("{host}:{}", first.checked_add(step).ok_or_else(invalid)?);
+            let failed = |error| failure!("the schema registry cannot listen on {wanted}: {error}");
+            let probe = match TcpListener::bind(&wanted) {
+                Err(error) if given.is_none() => {
+                    eprintln!(
+                        "{wanted}: {error}: the schema registry of node {} takes another port; \
+                         `--set {REGISTRY_SETTING}=` turns it off",
+                        index + 1
+                    );
+                    TcpListener::bind((host, 0))
+                }
+                bound => bound,
+            };
+            let probe = probe.map_err(failed)?;
+            addresses.push(format!("{host}:{}", probe.local_addr().map_err(failed)?.port()));
+            probes.push(probe);
+        }
+        Ok(addresses)
+    }
+
     /// Writes the nodes' key store and the clients' properties.
     fn write_credentials(&self) -> Result<DevSecurity, CliError> {
         fs::create_dir_all(&self.data)
@@ -214,7 +261,12 @@ impl DevArgs {
         Ok(DevSecurity { connector: Arc::new(directory.admin_connector()?), directory })
     }
 
-    fn properties(&self, node: u16, security: Option<&DevSecurity>) -> io::Result<String> {
+    fn properties(
+        &self,
+        node: u16,
+        security: Option<&DevSecurity>,
+        registry: Option<&String>,
+    ) -> io::Result<String> {
         let (voters, mut roles) = (self.voters(), "broker");
         let [clients, internal] =
             [DevPort::Clients, DevPort::Internal].map(|it| self.address(node, it));
@@ -246,14 +298,21 @@ impl DevArgs {
             let (trust_store, password) = (directory.trust_store(), &directory.admin_password);
             lines.extend(secure::node_security(&key_store, &trust_store, &audit_log, password));
         }
-        lines.extend(self.set.iter().map(|(name, value)| format!("{name}={value}")));
+        lines.extend(registry.map(|address| format!("{REGISTRY_SETTING}={address}")));
+        let shared = self.set.iter().filter(|(name, _)| name != REGISTRY_SETTING);
+        lines.extend(shared.map(|(name, value)| format!("{name}={value}")));
         Ok(secure::properties_text(&lines))
     }
 
-    fn spawn(&self, node: u16, security: Option<&DevSecurity>) -> io::Result<Child> {
+    fn spawn(
+        &self,
+        node: u16,
+        security: Option<&DevSecurity>,
+        registry: Option<&String>,
+    ) -> io::Result<Child> {
         fs::create_dir_all(&self.data)?;
         let file = self.path(node, ".properties");
-        let text = self.properties(node, security)?;
+        let text = self.properties(node, security, registry)?;
         match security {
             Some(_) => secure::replace_secret(&file, &text).map_err(io::Error::other)?,
             None => fs::write(&file, text)?,
@@ -289,7 +348,7 @@ impl DevArgs {
         Ok(true)
     }
 
-    fn greeting(&self, nodes: &DevNodes, took: Duration) -> String {
+    fn greeting(&self, nodes: &DevNodes, registries: &[String], took: Duration) -> String {
         let mut table = Table::new(&["NODE", "CLIENTS", "ADMIN PORT", "PROCESS", "LOG"]);
         for (node, child) in &nodes.0 {
             let [clients, admin] =
@@ -312,12 +371,17 @@ impl DevArgs {
             (format!("MILLSTREAM_BOOTSTRAP={clients}"), format!("  millstream top --admin {admin}"))
         };
         let first = self.address(1, DevPort::Admin);
-        let console = match self.secure {
+        let mut console = match self.secure {
             true => {
                 format!("The console is at https://{first}/; {ADMIN_PROPERTIES} has the login.")
             }
             false => format!("The console is at http://{first}/"),
         };
+        if !registries.is_empty() {
+            let scheme = if self.secure { "https" } else { "http" };
+            let urls = Vec::from_iter(registries.iter().map(|it| format!("{scheme}://{it}")));
+            console += &format!("\nThe schema registry is at {}", urls.join(","));
+        }
         let lines = [
             format!(
                 "Millstream {}, a cluster of {}: started in {} ms",

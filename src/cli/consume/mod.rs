@@ -6,6 +6,8 @@ use std::io::{self, BufWriter, Write as _};
 
 use clap::Args;
 
+use self::decoding::{DecodedPart, DecodingArgs, SchemaDecoder};
+use self::filter::RecordFilterArgs;
 use self::template::Template;
 use super::escapes::{Separator, unescape};
 use super::from::From;
@@ -23,6 +25,8 @@ use crate::load::AcknowledgeType;
 use crate::record::Record;
 use crate::types::Offset;
 
+mod decoding;
+mod filter;
 mod share;
 mod template;
 
@@ -42,6 +46,7 @@ Examples:
   millstream consume visits --from 2026-01-31T12:00:00Z --format json
   millstream consume visits --follow --from end --format '%T %p/%o %k: %v\\n'
   millstream consume 'visits-*' clicks --follow --format '%n: %v\\n'
+  millstream consume orders --decode --where customer.city=Oslo
   millstream consume visits --group counters --follow
   millstream consume jobs --share-group workers --from beginning --follow
   millstream consume jobs --share-group workers --max 1 --reject")]
@@ -101,6 +106,10 @@ pub(super) struct ConsumeArgs {
     #[arg(long, value_name = "TEXT")]
     separator: Option<Separator>,
     #[command(flatten)]
+    decoding: DecodingArgs,
+    #[command(flatten)]
+    filter: RecordFilterArgs,
+    #[command(flatten)]
     bootstrap: Bootstrap,
 }
 
@@ -157,7 +166,13 @@ impl core::str::FromStr for Format {
 }
 
 impl Format {
-    fn write(&self, origin: Origin<'_>, record: &Record<'_>, out: &mut Vec<u8>) {
+    fn write(
+        &self,
+        origin: Origin<'_>,
+        record: &Record<'_>,
+        decoded: &[DecodedPart; 2],
+        out: &mut Vec<u8>,
+    ) {
         let value = record.value.unwrap_or_default();
         match self {
             Self::Value | Self::Raw => out.extend_from_slice(value),
@@ -166,7 +181,7 @@ impl Format {
                 out.push(b'\t');
                 out.extend_from_slice(value);
             }
-            Self::Json => json(origin, record).write(out),
+            Self::Json => json(origin, record, decoded).write(out),
             Self::Template(template) => template.write(origin, record, out),
         }
     }
@@ -180,7 +195,11 @@ impl Format {
     }
 }
 
-fn json(Origin { topic, partition, deliveries }: Origin<'_>, record: &Record<'_>) -> Json {
+fn json(
+    Origin { topic, partition, deliveries }: Origin<'_>,
+    record: &Record<'_>,
+    [key, value]: &[DecodedPart; 2],
+) -> Json {
     let headers = record.headers.iter().map(|header| {
         Json::Object(vec![Json::bytes("key", Some(header.key)), Json::bytes("value", header.value)])
     });
@@ -189,10 +208,10 @@ fn json(Origin { topic, partition, deliveries }: Origin<'_>, record: &Record<'_>
         ("partition".to_owned(), partition.into()),
         ("offset".to_owned(), record.offset.get().into()),
         ("timestamp".to_owned(), record.timestamp.get().into()),
-        Json::bytes("key", record.key),
-        Json::bytes("value", record.value),
-        ("headers".to_owned(), Json::list(headers)),
     ];
+    key.add_fields("key", record.key, &mut fields);
+    value.add_fields("value", record.value, &mut fields);
+    fields.push(("headers".to_owned(), Json::list(headers)));
     fields.extend(deliveries.map(|count| ("delivery_count".to_owned(), count.into())));
     Json::Object(fields)
 }
@@ -200,6 +219,16 @@ fn json(Origin { topic, partition, deliveries }: Origin<'_>, record: &Record<'_>
 /// Prints records up to the current end, or indefinitely with `--follow`.
 pub(super) fn run(args: &ConsumeArgs) -> Result<(), CliError> {
     let mut cluster = args.isolation.apply(args.bootstrap.patient_cluster()?);
+    let mut decoder = args.decoding.decoder(&args.bootstrap, &mut cluster)?;
+    consume(args, cluster, decoder.as_mut())?;
+    decoder.map_or(Ok(()), SchemaDecoder::finish)
+}
+
+fn consume(
+    args: &ConsumeArgs,
+    mut cluster: Cluster,
+    decoder: Option<&mut SchemaDecoder>,
+) -> Result<(), CliError> {
     let timeout = cluster.timeout();
     let mut topics = args.topics.required()?.resolve(&mut cluster, |cluster, name| {
         Ok(cluster.await_topic(name, false, cluster.patience())?)
@@ -212,12 +241,12 @@ pub(super) fn run(args: &ConsumeArgs) -> Result<(), CliError> {
         return Ok(());
     }
     if let Some(group) = &args.share_group {
-        return share::run(args, group, cluster, (topics, &spans));
+        return share::run(args, decoder, group, cluster, (topics, &spans));
     }
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
     let Some(group) = &args.group else {
         let mut fetcher = Fetcher::new(cluster, topics, spans, timeout);
-        return print_all(args, |take| {
+        return print_all(args, decoder, |take| {
             let progress =
                 fetcher.poll(WAIT, |span, record| take(Origin::of(span, &names), record));
             (progress, fetcher.take_warnings())
@@ -230,7 +259,7 @@ pub(super) fn run(args: &ConsumeArgs) -> Result<(), CliError> {
     }
     let signals = Signals::register()?;
     let mut member = Member::new(group, cluster, topics, spans, timeout);
-    print_all(args, |take| {
+    print_all(args, decoder, |take| {
         if signals.asked_to_end() {
             return (Ok(Progress::Done), Vec::new());
         }
@@ -258,22 +287,43 @@ pub(super) fn name_new_group(cluster: &mut Cluster, group: &str) -> bool {
 /// `--max` is reached. The output is flushed after each call.
 fn print_all(
     args: &ConsumeArgs,
+    mut decoder: Option<&mut SchemaDecoder>,
     mut poll: impl FnMut(Take<'_>) -> (Result<Progress, ClientError>, Vec<String>),
 ) -> Result<(), CliError> {
     let mut out = BufWriter::with_capacity(OUTPUT_BYTES, io::stdout().lock());
     let separator = args.separator.as_ref().map_or(args.format.separator(), |it| &it.0);
     let (mut left, mut line, mut broken) = (args.max.unwrap_or(u64::MAX), Vec::new(), None);
+    let mut suggests_decoding = decoder.is_none();
     loop {
         let (progress, warnings) = poll(&mut |origin, record| {
+            let decoded = match decoder.as_mut().map(|it| it.decode(origin, record)).transpose() {
+                Ok(decoded) => decoded.unwrap_or_default(),
+                Err(error) => {
+                    broken = Some(error);
+                    return Flow::Enough;
+                }
+            };
+            let [key, value] = decoded.each_ref().map(DecodedPart::bytes);
+            let record =
+                Record { key: key.or(record.key), value: value.or(record.value), ..*record };
+            if !args.filter.admits(&record) {
+                if suggests_decoding && args.filter.reads_encoded(&record) {
+                    suggests_decoding = false;
+                    eprintln!(
+                        "millstream: the filter hides records with a schema id: add --decode"
+                    );
+                }
+                return Flow::More;
+            }
             line.clear();
-            args.format.write(origin, record, &mut line);
+            args.format.write(origin, &record, &decoded, &mut line);
             line.extend_from_slice(separator);
             left -= 1;
-            broken = out.write_all(&line).err();
+            broken = out.write_all(&line).err().map(|error| CliError::output(&error));
             if left == 0 || broken.is_some() { Flow::Enough } else { Flow::More }
         });
         if let Some(error) = broken.take() {
-            return Err(CliError::output(&error));
+            return Err(error);
         }
         out.flush().map_err(|error| CliError::output(&error))?;
         for warning in warnings {

@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use super::{ConsumeArgs, Origin, WAIT, name_new_group, print_all};
+use super::{ConsumeArgs, Origin, SchemaDecoder, WAIT, name_new_group, print_all};
 use crate::cli::signals::Signals;
 use crate::cli::{CliError, units};
 use crate::client::groups::NamedPartition;
@@ -24,6 +24,7 @@ const UNASSIGNED_WARNING: Duration = Duration::from_secs(10);
 /// Prints records as a member of a share group, and acknowledges them once they are flushed.
 pub(super) fn run(
     args: &ConsumeArgs,
+    decoder: Option<&mut SchemaDecoder>,
     group: &str,
     mut cluster: Cluster,
     (topics, spans): (Vec<TopicInfo>, &[Span]),
@@ -47,7 +48,7 @@ pub(super) fn run(
     let (signals, kind) = (Signals::register()?, args.acknowledge_type());
     let mut consumer = ShareConsumer::new(group, cluster, topics);
     let mut left = args.max;
-    print_all(args, |take| {
+    print_all(args, decoder, |take| {
         if signals.asked_to_end() {
             return (Ok(Progress::Done), Vec::new());
         }

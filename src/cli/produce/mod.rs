@@ -6,6 +6,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use clap::{Args, ValueEnum};
 use clap_complete::engine::{ArgValueCandidates, CompletionCandidate};
 
+use self::encoding::{EncodingArgs, SchemaEncoder};
 use self::input::{Input, Piece, ReadAs};
 use self::transaction::{ProduceTransactionArgs, abort};
 use super::escapes::Separator;
@@ -14,7 +15,9 @@ use super::signals::Signals;
 use super::{Bootstrap, CliError, timestamp, units};
 use crate::client::{Acks, OutgoingRecord, Producer, ProducerOptions, Sent};
 use crate::record::{Codec, Compression, Header};
+use crate::registry::client::RecordPart;
 
+mod encoding;
 mod input;
 mod returns;
 mod transaction;
@@ -30,6 +33,7 @@ Examples:
   millstream produce visits --file visits.csv --key-separator ,
   echo Ann | millstream produce users --key 17
   millstream produce orders --file orders.txt --transactional-id import
+  millstream produce orders --file orders.jsonl --encode
   apt-cache dumpavail | millstream produce packages --separator '\\n\\n' --key-prefix 'Package: '")]
 pub(super) struct ProduceArgs {
     #[command(flatten)]
@@ -74,15 +78,22 @@ pub(super) struct ProduceArgs {
     #[command(flatten)]
     transaction: ProduceTransactionArgs,
     #[command(flatten)]
+    encoding: EncodingArgs,
+    #[command(flatten)]
     bootstrap: Bootstrap,
 }
 
 impl ProduceArgs {
+    /// JSON is text, whatever editor has saved it.
+    fn read_as(&self) -> Option<ReadAs> {
+        self.read_as.or(self.encoding.covers(RecordPart::Value).then_some(ReadAs::Text))
+    }
+
     /// Returns the record separator. `--read-as text` converts `\r\n` to `\n` in the input, so the
     /// same conversion is applied to the separator.
     fn separator(&self) -> Vec<u8> {
         let Separator(separator) = &self.separator;
-        if self.read_as != Some(ReadAs::Text) {
+        if self.read_as() != Some(ReadAs::Text) {
             return separator.clone();
         }
         let is_return = |at: usize| separator[at..].starts_with(b"\r\n");
@@ -124,12 +135,17 @@ pub(super) fn codec(name: &str) -> Result<Codec, String> {
 /// Produces all records of the input.
 pub(super) fn run(args: &ProduceArgs) -> Result<(), CliError> {
     let start = Instant::now();
-    let mut input = Input::open(args.file.as_deref(), args.read_as, &args.separator.0)?;
+    let has_keys = args.key.is_some() || args.key_separator.is_some() || args.key_prefix.is_some();
+    if args.encoding.covers(RecordPart::Key) && !has_keys {
+        bail!("there are no keys to encode: add --key or --key-separator");
+    }
+    let mut input = Input::open(args.file.as_deref(), args.read_as(), &args.separator.0)?;
     if args.file.is_some() {
         // Check the file first, so that unreadable input does not create the topic.
         input.begin()?;
     }
-    let cluster = args.bootstrap.patient_cluster()?;
+    let mut cluster = args.bootstrap.patient_cluster()?;
+    let encoder = args.encoding.encoder(args.topic.name(), &args.bootstrap, &mut cluster)?;
     let options = ProducerOptions {
         acks: args.acks.into(),
         compression: Compression::new(args.compression),
@@ -143,7 +159,7 @@ pub(super) fn run(args: &ProduceArgs) -> Result<(), CliError> {
         Some(transaction) => Producer::transactional(cluster, topic, options, transaction)?,
         None => Producer::new(cluster, topic, options)?,
     };
-    let sent = match (produce(args, &mut input, &mut producer), transaction) {
+    let sent = match (produce(args, encoder.as_ref(), &mut input, &mut producer), transaction) {
         (Ok(sent), _) => sent,
         (Err(error), Some(transaction)) => return Err(abort(producer, &transaction.id, &error)),
         (Err(error), None) => return Err(failed(&error, producer.sent())),
@@ -166,6 +182,7 @@ fn failed(error: &CliError, sent: Sent) -> CliError {
 
 fn produce(
     args: &ProduceArgs,
+    encoder: Option<&SchemaEncoder>,
     input: &mut Input,
     producer: &mut Producer,
 ) -> Result<Sent, CliError> {
@@ -177,8 +194,12 @@ fn produce(
     let separator = args.separator();
     let mut splitter = Splitter::new(&separator);
     let (mut number, mut appended) = (0, 0);
+    let skips_blank_lines = args.encoding.covers(RecordPart::Value);
     let mut append = |record: &[u8], producer: &mut Producer| {
         number += 1;
+        if skips_blank_lines && record.trim_ascii().is_empty() {
+            return Ok(());
+        }
         let (key, value) = match key_of(args, record) {
             Ok(parts) => parts,
             // Files often end in empty lines, which have neither a key nor a value.
@@ -188,7 +209,18 @@ fn produce(
             }
         };
         let timestamp = timestamp::now();
-        let value = Some(value);
+        let encoded = encoder.map(|it| it.encode(key, value));
+        let (key, value) = match &encoded {
+            None => (key, Some(value)),
+            Some(Ok([key, value])) => (key.as_deref(), value.as_deref()),
+            Some(Err(problem)) => {
+                // With all earlier records written, the user can resume at this one.
+                if args.transaction.options().is_none() {
+                    producer.finish()?;
+                }
+                bail!("record {number} of the input: {problem}");
+            }
+        };
         producer.append(&OutgoingRecord { key, value, headers: &headers, timestamp })?;
         appended += 1;
         if args.transaction.commits_after(appended) {

@@ -1,5 +1,5 @@
-//! Runs a restored broker once, on loopback: its partitions claim their manifests, and its groups get
-//! their offsets.
+//! Runs a restored broker once, on loopback: its partitions claim their manifests, its groups get
+//! their offsets, and `_schemas` gets its records.
 
 use core::time::Duration;
 use std::env;
@@ -8,13 +8,14 @@ use std::process::{Child, Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
+use super::schemas::SchemaRestore;
 use crate::cli::CliError;
 use crate::client::{Cluster, OffsetAt, groups, offsets};
 use crate::migration::RestorePlan;
 
 /// How long one request may be repeated.
 const TIMEOUT: Duration = Duration::from_secs(600);
-const SETTINGS: [&str; 5] = [
+const SETTINGS: [&str; 6] = [
     "admin.listen=",
     "log.level=warn",
     // No backup is written while the offsets are incomplete.
@@ -22,9 +23,16 @@ const SETTINGS: [&str; 5] = [
     // No partition starts without its uploaded records.
     "remote.list.offsets.request.timeout.ms=1d",
     "cores=1",
+    // A registry would refuse the records of `_schemas`.
+    "schema.registry.listen=",
 ];
 
-pub(super) fn run(plan: &RestorePlan, settings: &str, data: &str) -> Result<(), CliError> {
+pub(super) fn run(
+    plan: &RestorePlan,
+    schemas: &SchemaRestore<'_>,
+    settings: &str,
+    data: &str,
+) -> Result<(), CliError> {
     let failed = |error: io::Error| CliError::io("the restored broker", &error);
     let mut broker = spawn(settings, data).map_err(failed)?;
     let mut lines = BufReader::new(broker.stdout.take().expect("it is piped")).lines();
@@ -33,7 +41,7 @@ pub(super) fn run(plan: &RestorePlan, settings: &str, data: &str) -> Result<(), 
         let status = broker.wait().map_err(failed)?;
         bail!("the restored broker ended with {status}");
     };
-    let filled = fill(plan, &format!("127.0.0.1:{port}"));
+    let filled = fill(plan, schemas, &format!("127.0.0.1:{port}"));
     kill_process(Pid::from_child(&broker), Signal::TERM).map_err(|error| failed(error.into()))?;
     let status = broker.wait().map_err(failed)?;
     filled?;
@@ -54,7 +62,7 @@ fn spawn(settings: &str, data: &str) -> io::Result<Child> {
     Ok(broker)
 }
 
-fn fill(plan: &RestorePlan, address: &str) -> Result<(), CliError> {
+fn fill(plan: &RestorePlan, schemas: &SchemaRestore<'_>, address: &str) -> Result<(), CliError> {
     let mut cluster = Cluster::new(address)?;
     cluster.set_timeout(TIMEOUT);
     for restored in plan.topics.iter().filter(|it| it.manifests().next().is_some()) {
@@ -75,5 +83,5 @@ fn fill(plan: &RestorePlan, address: &str) -> Result<(), CliError> {
     for (group, committed) in &plan.offsets {
         groups::commit(&mut cluster, group, None, committed)?;
     }
-    Ok(())
+    schemas.fill(plan, &mut cluster)
 }

@@ -3,6 +3,7 @@
 mod first_start;
 mod moment;
 mod report;
+mod schemas;
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -10,6 +11,7 @@ use std::{fs, io, thread};
 
 use clap::{Args, ValueEnum};
 
+use self::schemas::SchemaRestore;
 use super::CliError;
 use super::bucket_access::{AccessSettings, BucketAccess};
 use super::files::Files;
@@ -24,7 +26,7 @@ use crate::types::ClusterId;
 
 /// Build a broker from the bucket of a lost cluster
 ///
-/// It gets the topics, settings, quotas, ACLs, committed offsets and all uploaded records. No record is
+/// It gets the topics, settings, quotas, ACLs, schemas, committed offsets and all uploaded records. No segment is
 /// downloaded. Start it with `millstream serve`, and add further nodes to it. Without --execute, the command only
 /// shows its plan.
 #[derive(Debug, Args)]
@@ -46,6 +48,9 @@ pub(super) struct RestoreArgs {
     /// The number of a backup of the metadata [default: the newest]
     #[arg(long, value_name = "N")]
     backup: Option<u32>,
+    /// The number of a backup of _schemas [default: the newest]
+    #[arg(long, value_name = "N")]
+    schemas_backup: Option<u32>,
     /// Build a copy for staging, which reads the bucket and never changes it; the source may keep running
     #[arg(long)]
     read_only: bool,
@@ -109,13 +114,15 @@ pub(super) fn run(args: &RestoreArgs) -> Result<(), CliError> {
     };
     let read = || RestorePlan::read(&*store, options, super::timestamp::now());
     let plan = read().map_err(CliError::Message)?;
-    if !args.execute {
-        return report::show(&plan, args);
-    }
-    let plan = match args.read_only {
+    let plan = match args.read_only || !args.execute {
         true => plan,
         false => watch_lost_cluster(&plan, &settings, read)?,
     };
+    let schemas = SchemaRestore::read(&*store, &plan, args.schemas_backup);
+    let schemas = schemas.map_err(CliError::Message)?;
+    if !args.execute {
+        return report::show(&plan, &schemas, args);
+    }
     args.check_empty()?;
     let failed = |error: io::Error| CliError::io(args.data.display(), &error);
     create_directory(&args.data).map_err(failed)?;
@@ -124,9 +131,10 @@ pub(super) fn run(args: &RestoreArgs) -> Result<(), CliError> {
     if let RestoredRole::Owner(stamps) = role {
         plan.take_prefix(&*store, stamps).map_err(CliError::Message)?;
         plan.fence_lost_cluster(&*store).map_err(CliError::Message)?;
+        schemas.reserve_ids().map_err(CliError::Message)?;
         plan.extend_manifests(&*store).map_err(CliError::Message)?;
     }
-    restore(&plan, role, &settings, &path.to_string_lossy()).map_err(|error| {
+    restore(&plan, &schemas, role, &settings, &path.to_string_lossy()).map_err(|error| {
         failure!(
             "{error}\nThe restore is incomplete: empty {}, and run this command again",
             path.display()
@@ -135,7 +143,7 @@ pub(super) fn run(args: &RestoreArgs) -> Result<(), CliError> {
     if let RestoredRole::Owner(stamps) = role {
         plan.release_prefix(&*store, stamps).map_err(CliError::Message)?;
     }
-    report::show(&plan, args)
+    report::show(&plan, &schemas, args)
 }
 
 /// Returns a new plan, if no broker has written to the bucket since the earlier one.
@@ -161,6 +169,7 @@ fn watch_lost_cluster(
 
 fn restore(
     plan: &RestorePlan,
+    schemas: &SchemaRestore<'_>,
     role: RestoredRole,
     settings: &AccessSettings,
     path: &str,
@@ -172,7 +181,7 @@ fn restore(
     let written = plan.write(Disk(&files), &node, role, import_options(false, false).seed);
     written.map_err(|obstacle| CliError::Message(obstacle.to_string()))?;
     drop(lock);
-    first_start::run(plan, &settings.text, path)?;
+    first_start::run(plan, schemas, &settings.text, path)?;
     let unmarked = fs::remove_file(Path::new(path).join(RESTORE_MARK));
     unmarked.and_then(|()| File::open(path)?.sync_all()).map_err(|error| CliError::io(path, &error))
 }

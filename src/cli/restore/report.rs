@@ -1,14 +1,17 @@
 //! Prints the plan of a restore, or its result.
 
+use super::schemas::SchemaRestore;
 use super::{RestoreArgs, moment};
 use crate::cli::json::Json;
 use crate::cli::output::{print, print_json};
 use crate::cli::{CliError, timestamp, units};
+use crate::metadata::SCHEMAS_TOPIC;
 use crate::migration::{RestorePlan, RestoredTopic};
 use crate::tier::Manifest;
 
-fn partitions(topic: &RestoredTopic) -> impl Iterator<Item = Json> {
-    topic.partitions.iter().enumerate().map(|(index, partition)| {
+fn partitions(topic: &RestoredTopic, schemas_end: Option<i64>) -> impl Iterator<Item = Json> {
+    topic.partitions.iter().enumerate().map(move |(index, partition)| {
+        let end = schemas_end.filter(|_| topic.name == SCHEMAS_TOPIC && index == 0);
         let manifest = partition.manifest.as_ref();
         let segments = manifest.into_iter().flat_map(|it| &it.segments);
         let newest = segments.map(|it| it.largest_timestamp).max().filter(|it| it.get() >= 0);
@@ -17,7 +20,7 @@ fn partitions(topic: &RestoredTopic) -> impl Iterator<Item = Json> {
             ("partition", index.into()),
             ("former_replicas", (topic.replication_factor as usize).into()),
             ("start_offset", manifest.map_or(0, |it| it.start.get()).into()),
-            ("end_offset", partition.end().get().into()),
+            ("end_offset", end.unwrap_or(partition.end().get()).into()),
             ("size", Json::size(manifest.map_or(0, Manifest::bytes).cast_signed())),
             ("missing_segments", partition.missing_segments.into()),
             ("newest_record", newest.map_or(Json::Null, |it| Json::text(timestamp::format(it)))),
@@ -74,10 +77,14 @@ fn warnings(plan: &RestorePlan) -> Vec<String> {
     all
 }
 
-pub(super) fn show(plan: &RestorePlan, args: &RestoreArgs) -> Result<(), CliError> {
-    let rows = Json::list(plan.topics.iter().flat_map(partitions));
+pub(super) fn show(
+    plan: &RestorePlan,
+    schemas: &SchemaRestore<'_>,
+    args: &RestoreArgs,
+) -> Result<(), CliError> {
+    let rows = Json::list(plan.topics.iter().flat_map(|it| partitions(it, schemas.end())));
     let (number, time) = (plan.backup.number, timestamp::format(plan.backup.written_at));
-    let warnings = warnings(plan);
+    let warnings = [warnings(plan), schemas.warnings.clone()].concat();
     if args.json {
         let backups = plan.backups.iter().map(|it| {
             let time = Json::text(timestamp::format(it.written_at));
@@ -94,6 +101,7 @@ pub(super) fn show(plan: &RestorePlan, args: &RestoreArgs) -> Result<(), CliErro
             ("groups", plan.offsets.len().into()),
             ("lowered_offsets", plan.lowered.into()),
             ("moment", plan.moment.as_ref().map_or(Json::Null, moment::json)),
+            ("schemas", schemas.json()),
             ("partitions", rows),
             ("warnings", Json::list(warnings.iter().map(Json::text))),
         ]));
@@ -103,6 +111,7 @@ pub(super) fn show(plan: &RestorePlan, args: &RestoreArgs) -> Result<(), CliErro
     let [topics, acls, groups] = counts.map(|(count, noun)| units::count(count as u64, noun));
     let lowered = units::count(plan.lowered as u64, "committed offset");
     let moment = plan.moment.as_ref().map(moment::text).unwrap_or_default();
+    let schemas = schemas.text();
     let next = match args.execute {
         true => format!("restored: start the broker with --cluster --data {}", args.data.display()),
         false if args.read_only => "nothing was changed: add --execute to make the copy".to_owned(),
@@ -118,7 +127,7 @@ pub(super) fn show(plan: &RestorePlan, args: &RestoreArgs) -> Result<(), CliErro
          Records that were not uploaded are lost, so a transaction may come back in part.\n\
          Lowered to the end of their partitions: {lowered}.\n\
          The brokers' files of settings, users' passwords and delegation tokens are not in the bucket.\n\
-         {moment}{warnings}{next}\n",
+         {schemas}{moment}{warnings}{next}\n",
         plan.cluster_id,
         rows.table().unwrap_or_default()
     ))

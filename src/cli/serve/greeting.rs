@@ -9,7 +9,7 @@ use super::listeners::{self, Open, OpenListeners};
 use super::start::Start;
 use crate::cli::output::print;
 use crate::cli::units;
-use crate::config::{ClusterSettings, Durability, LogFormat};
+use crate::config::{ClusterSettings, Durability, LogFormat, OperationSettings};
 use crate::runtime::{DriverChoice, ThreadPlacement};
 
 const SESSION: &str = "broker.session.timeout.ms";
@@ -22,6 +22,31 @@ pub(super) struct MachineUse {
     pub(super) placement: ThreadPlacement,
     /// Set if a check of the machine was graded slow.
     pub(super) is_slow: bool,
+}
+
+/// The bound addresses of the admin port and of the schema registry.
+#[derive(Clone, Copy)]
+pub(super) struct HttpPorts {
+    pub(super) admin: Option<SocketAddr>,
+    pub(super) schemas: Option<SocketAddr>,
+}
+
+impl HttpPorts {
+    fn lines(self, settings: &OperationSettings) -> String {
+        let scheme = if settings.admin_has_tls { "https" } else { "http" };
+        let watched = match self.admin {
+            Some(admin) => format!("at {scheme}://{admin} with /metrics, /health and /ready"),
+            None => "none".to_owned(),
+        };
+        let mut lines = format!("  admin port   {watched}");
+        if let Some(admin) = self.admin.filter(|_| settings.console.is_enabled) {
+            let _ = write!(lines, "\n  console      at {scheme}://{}/", browsable(admin));
+        }
+        if let Some(schemas) = self.schemas {
+            let _ = write!(lines, "\n  schemas      at {scheme}://{}", browsable(schemas));
+        }
+        lines
+    }
 }
 
 /// The output style of startup and shutdown messages.
@@ -57,13 +82,13 @@ impl Voice {
         self,
         start: &Start,
         all: &OpenListeners,
-        admin: Option<SocketAddr>,
+        ports: HttpPorts,
         machine: &MachineUse,
         took: Duration,
     ) {
         let open = &all.for_clients;
         match self {
-            Self::Sentences => greeting(start, all, admin, machine, took),
+            Self::Sentences => greeting(start, all, ports, machine, took),
             Self::Port => open.iter().for_each(|open| say(&format!("{}\n", open.port))),
             Self::Events => tracing::info!(
                 version = env!("CARGO_PKG_VERSION"),
@@ -76,7 +101,8 @@ impl Voice {
                 port = open.first().map(|open| open.port),
                 listeners = open.iter().map(Open::to_string).collect::<Vec<_>>().join(","),
                 controller = all.for_controller.first().map(tracing::field::display),
-                admin = admin.map(tracing::field::display),
+                admin = ports.admin.map(tracing::field::display),
+                schemas = ports.schemas.map(tracing::field::display),
                 directory = start.directories(),
                 took_ms = took.as_millis() as u64,
                 "serving"
@@ -116,7 +142,7 @@ fn browsable(admin: SocketAddr) -> String {
 fn greeting(
     start: &Start,
     all: &OpenListeners,
-    admin: Option<SocketAddr>,
+    ports: HttpPorts,
     machine: &MachineUse,
     took: Duration,
 ) {
@@ -135,12 +161,6 @@ fn greeting(
         "127.0.0.1:9092" => String::new(),
         address => format!(" --bootstrap {address}"),
     };
-    let scheme = if start.settings.operation.admin_has_tls { "https" } else { "http" };
-    let console = admin.filter(|_| start.settings.operation.console.is_enabled);
-    let watched = match admin {
-        Some(admin) => format!("at {scheme}://{admin} with /metrics, /health and /ready"),
-        None => "none".to_owned(),
-    };
     let lines = [
         format!(
             "Millstream {}, node {}, on {cores}: started in {} ms",
@@ -154,10 +174,7 @@ fn greeting(
         format!("  durability   writes are {acknowledged}"),
         format!("  driver       {}", machine.driver),
         format!("  processors   {}", machine.placement),
-        format!("  admin port   {watched}"),
-        console.map_or(String::new(), |admin| {
-            format!("  console      at {scheme}://{}/", browsable(admin))
-        }),
+        ports.lines(&start.settings.operation),
         if machine.is_slow { SLOWER.to_owned() } else { String::new() },
     ];
     let hints = [

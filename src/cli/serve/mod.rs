@@ -13,6 +13,7 @@ mod options;
 mod payloads;
 pub(super) mod rehearsal;
 mod room;
+mod schema_registry;
 mod service;
 mod shards;
 mod signals;
@@ -29,7 +30,7 @@ use clap::Args;
 use rustix::process::{Signal, set_parent_process_death_signal};
 
 pub use self::failure::ServeError;
-use self::greeting::{MachineUse, Voice};
+use self::greeting::{HttpPorts, MachineUse, Voice};
 use self::listeners::OpenListeners;
 pub(super) use self::machine::{cores, memory_bytes, raise_descriptor_limit};
 pub(super) use self::options::PORT_STEP;
@@ -38,7 +39,10 @@ pub(super) use self::start::Start;
 use super::check::{self, Grade};
 use crate::config::{LogFormat, OperationSettings};
 use crate::migration::RESTORE_MARK;
-use crate::runtime::{Admin, Broker, Claim, Observer, Site, StartError, ThreadPlacement};
+use crate::registry::Registry;
+use crate::runtime::{
+    Admin, Broker, Claim, Observer, RegistryPort, Site, StartError, ThreadPlacement,
+};
 use crate::web::Console;
 
 /// Run a broker
@@ -166,6 +170,11 @@ fn serve(
     let placement = ThreadPlacement::begin(start.cores.into(), &start.settings.threads)
         .map_err(ServeError::Request)?;
     placement.warning.iter().for_each(|warning| voice.notice(warning));
+    let port = match voice {
+        // A restore must not serve schemas before it has raised the highest id.
+        Voice::Port => None,
+        Voice::Sentences | Voice::Events => schema_registry::bind(&start.settings)?,
+    };
     let (claim, open) = claim(&mut start, voice)?;
     open.warnings.iter().for_each(|warning| voice.notice(warning));
     if let Some(notice) = fewer_cores {
@@ -179,7 +188,13 @@ fn serve(
     leaders::log_in_as(settings);
     crate::runtime::self_test::connect_by(payloads::sender);
     crate::client::silence_notices();
-    let admin = admin(&settings.operation, broker.observer(), voice);
+    let schemas = port.as_ref().map(RegistryPort::address);
+    if let Some(notice) = schemas.and(schema_registry::notice(settings)) {
+        voice.notice(&notice);
+    }
+    let registry = port.map(|it| schema_registry::start(it, &broker.observer())).transpose()?;
+    let admin = admin(&settings.operation, broker.observer(), registry, voice);
+    let ports = HttpPorts { admin, schemas };
     let driver = match broker.wait_until_serving() {
         Ok(driver) => driver,
         Err(StartError::Stopped) => {
@@ -189,7 +204,7 @@ fn serve(
         Err(error) => return Err(error.into()),
     };
     directories.complete(voice);
-    voice.greet(start, &open, admin, &MachineUse { driver, placement, is_slow }, begun.elapsed());
+    voice.greet(start, &open, ports, &MachineUse { driver, placement, is_slow }, begun.elapsed());
     service::ready(broker.observer());
     broker.wait()?;
     voice.end();
@@ -215,7 +230,12 @@ fn claim(start: &mut Start, voice: Voice) -> Result<(Claim, OpenListeners), Serv
 
 /// Starts the admin port and returns its address. A failure only causes a warning, since clients do
 /// not need the port.
-fn admin(settings: &OperationSettings, observer: Observer, voice: Voice) -> Option<SocketAddr> {
+fn admin(
+    settings: &OperationSettings,
+    observer: Observer,
+    registry: Option<Arc<Registry>>,
+    voice: Voice,
+) -> Option<SocketAddr> {
     let wanted = settings.admin_address?;
     if settings.admin_needs_login && !settings.admin_has_tls && !wanted.ip().is_loopback() {
         voice.notice(
@@ -231,7 +251,7 @@ fn admin(settings: &OperationSettings, observer: Observer, voice: Voice) -> Opti
         let console = settings
             .console
             .is_enabled
-            .then(|| Arc::new(Console::new(observer.clone())) as Arc<dyn Site>);
+            .then(|| Arc::new(Console::new(observer.clone(), registry)) as Arc<dyn Site>);
         if console.is_some() {
             observer.clone().keep_lag_history(leaders::ask)?;
         }

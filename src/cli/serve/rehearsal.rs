@@ -7,7 +7,7 @@ use std::sync::{Arc, RwLock};
 use std::thread;
 
 use super::start::Start;
-use super::{ServeArgs, data, listeners, machine, shards};
+use super::{ServeArgs, data, listeners, machine, schema_registry, shards};
 use crate::cli::migrate::{fixed_values, ownership};
 use crate::cli::units;
 use crate::config::{BrokerSettings, Properties};
@@ -51,6 +51,9 @@ pub(in crate::cli) fn of_file(
     if let Some(Err(error)) = directories.map(|_| listeners::try_all(&start)) {
         let cure = "free that address, or correct the setting listeners";
         found.obstacles.push(Obstacle::new(ObstacleKind::Machine, error.to_string(), cure));
+    }
+    if let Some(Err(error)) = directories.map(|_| schema_registry::bind(&start.settings)) {
+        found.obstacles.push(of_setting(error.to_string()));
     }
     // Root may run the check, but it can read files that the node's user cannot.
     found.warnings.extend(ownership::start_as_root(&start.all_directories()));

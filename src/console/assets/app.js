@@ -10,6 +10,7 @@ import { latency } from "./pages/latency.js";
 import { node, nodes } from "./pages/nodes.js";
 import { overview } from "./pages/overview.js";
 import { records } from "./pages/records.js";
+import { schemas, subject } from "./pages/schemas.js";
 import { topic, topics } from "./pages/topics.js";
 
 /** @typedef {import("./dom.js").Page} Page */
@@ -26,6 +27,8 @@ const PAGES = new Map(Object.entries({
   records: ["Topics", records],
   groups: ["Groups", groups],
   group: ["Groups", group],
+  schemas: ["Schemas", schemas],
+  subject: ["Schemas", subject],
   latency: ["Latency", latency],
   transactions: ["Transactions", transactions],
   access: ["Users and ACLs", access],

@@ -13,7 +13,7 @@
  * @property {Child[]} [tools] Controls beside the title.
  * @property {(Widget | false)[]} widgets
  */
-/** @typedef {{ records_refusal: string | null, changes_refusal: string | null, administration_refusal: string | null }} Viewer */
+/** @typedef {{ has_registry: boolean, records_refusal: string | null, changes_refusal: string | null, administration_refusal: string | null }} Viewer */
 
 /**
  * @template {Element} E

@@ -2,7 +2,7 @@
 
 import { html } from "./dom.js";
 
-/** @typedef {{ text?: string, hex?: string, size: number, is_cut: boolean } | null} Bytes */
+/** @typedef {{ text?: string, hex?: string, size: number, is_cut: boolean, schema?: { type: string, id: string }, error?: string } | null} Bytes */
 /**
  * @typedef {{ partition: number, offset: string, timestamp: number, key: Bytes, value: Bytes, headers: Bytes[][],
  *   header_count: number }} ShownRecord
@@ -18,9 +18,9 @@ const BYTE_ORDER_MARK = "\ufeff";
 const content = (bytes) => bytes && (bytes.text ?? btoa((bytes.hex ?? "").replace(/../g, (pair) => String.fromCharCode(parseInt(pair, 16)))));
 
 /** @type {(bytes: Bytes) => string} */
-const encoding = (bytes) => (!bytes ? "null" : bytes.text == null ? "base64" : "text");
+const encoding = (bytes) => (!bytes ? "null" : bytes.text == null ? "base64" : bytes.schema ? "decoded" : "text");
 
-/** Names the fields as `millstream consume --json` does. @type {(pair: Bytes[]) => object} */
+/** Names the fields as `millstream consume --format json` does. @type {(pair: Bytes[]) => object} */
 const keyAndValue = (pair) =>
   Object.fromEntries(["key", "value"].map((name, at) => [encoding(pair[at]) === "base64" ? `${name}_base64` : name, content(pair[at])]));
 
@@ -31,7 +31,8 @@ export const isTruncated = ({ key, value, headers, header_count: headerCount }) 
 /** @type {(topic: string, records: ShownRecord[]) => Blob} */
 export function jsonLines(topic, records) {
   const lines = records.map((it) => {
-    const rest = { timestamp: it.timestamp, ...keyAndValue([it.key, it.value]), headers: it.headers.map(keyAndValue), truncated: isTruncated(it) };
+    const decoding = { key_schema: it.key?.schema?.id, key_error: it.key?.error, value_schema: it.value?.schema?.id, value_error: it.value?.error };
+    const rest = { timestamp: it.timestamp, ...keyAndValue([it.key, it.value]), ...decoding, headers: it.headers.map(keyAndValue), truncated: isTruncated(it) };
     // The offset is written as it came, since JavaScript would round it.
     const line = `{"topic":${JSON.stringify(topic)},"partition":${it.partition},"offset":${it.offset},${JSON.stringify(rest).slice(1)}\n`;
     // Some readers end a line at these two.

@@ -65,6 +65,9 @@ export function plain(value) {
   return value == null || value === "" ? NONE : String(value);
 }
 
+/** @type {(name: string | null) => string} */
+export const schemaType = (name) => ({ AVRO: "Avro", JSON: "JSON Schema", PROTOBUF: "Protobuf" })[name ?? ""] ?? NONE;
+
 /**
  * Indents JSON, and returns other text unchanged. The tokens are kept as they are written, since
  * parsing would round large numbers.

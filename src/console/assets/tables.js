@@ -12,7 +12,7 @@ import { options, setOptions } from "./location.js";
 
 /** @type {Record<string, string[]>} */
 const TONES = {
-  good: ["up", "online", "in sync", "met", "Stable", "ALLOW", "allow", "leader"],
+  good: ["up", "online", "in sync", "met", "Stable", "ALLOW", "allow", "leader", "live"],
   warning: ["maintenance", "cordoned", "under-replicated", "missed", "warning", "PreparingRebalance", "CompletingRebalance"],
   problem: ["down", "offline", "full", "burning", "problem", "DENY", "deny"],
 };

@@ -9,13 +9,14 @@ macro_rules! files {
     ($($name:literal,)*) => { [$(($name, include_str!(concat!("../assets/", $name)))),*] };
 }
 
-static FILES: [(&str, &str); 19] = files![
+static FILES: [(&str, &str); 21] = files![
     "index.html",
     "console.css",
     "icon.svg",
     "app.js",
     "api.js",
     "charts.js",
+    "difference.js",
     "dom.js",
     "export.js",
     "format.js",
@@ -28,6 +29,7 @@ static FILES: [(&str, &str); 19] = files![
     "pages/nodes.js",
     "pages/overview.js",
     "pages/records.js",
+    "pages/schemas.js",
     "pages/topics.js",
 ];
 

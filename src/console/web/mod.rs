@@ -8,6 +8,7 @@ mod document;
 mod failure;
 mod query;
 mod records;
+mod registry_link;
 mod route;
 mod sessions;
 mod viewer;
@@ -20,9 +21,11 @@ use serde_json::{Value, json};
 
 use self::failure::ApiError;
 use self::query::UrlQuery;
+use self::registry_link::ConsoleRegistry;
 use self::route::{ClusterAccess, LoginForm};
 use self::sessions::Sessions;
 use self::viewer::{Rights, Viewer};
+use crate::registry::Registry;
 use crate::runtime::{Observer, Site, SiteLogin, SiteRequest, SiteResponse};
 
 const JSON: &str = "application/json";
@@ -33,6 +36,7 @@ pub struct Console {
     observer: Observer,
     sessions: Arc<Sessions>,
     searches: records::SearchPlaces,
+    registry: ConsoleRegistry,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -59,8 +63,14 @@ impl Site for Console {
 }
 
 impl Console {
-    pub fn new(observer: Observer) -> Self {
-        Self { observer, sessions: Arc::default(), searches: records::SearchPlaces::default() }
+    pub fn new(observer: Observer, registry: Option<Arc<Registry>>) -> Self {
+        let registry = ConsoleRegistry::new(&observer.security().settings(), registry);
+        Self {
+            observer,
+            sessions: Arc::default(),
+            searches: records::SearchPlaces::default(),
+            registry,
+        }
     }
 
     fn call(
@@ -100,11 +110,23 @@ impl Console {
     ) -> Result<String, ApiError> {
         let Some(body) = request.body.as_deref() else {
             let query = UrlQuery::parse(&request.query);
-            return views::answer(viewer, rights, path, &query, self.sessions.active_viewers());
+            return views::answer(
+                viewer,
+                rights,
+                &self.registry,
+                path,
+                &query,
+                self.sessions.active_viewers(),
+            );
         };
         let document = if path == "records" {
             rights.records.map_err(ApiError::forbidden)?;
-            records::search(viewer, &self.searches, &parse(body)?)?
+            records::search(
+                viewer,
+                &self.searches,
+                self.registry.decoder(rights.schemas),
+                &parse(body)?,
+            )?
         } else if let Some(action) = administration::action(path) {
             rights.administration.map_err(ApiError::forbidden)?;
             let done = viewer.ask(|cluster| action(cluster, body));
@@ -136,6 +158,7 @@ impl Console {
             json!({
                 "name": viewer.identity.name(),
                 "has_session": self.sessions.find(&request.session).is_some(),
+                "has_registry": self.registry.is_set(),
                 "records_refusal": records.err(),
                 "changes_refusal": changes.err(),
                 "administration_refusal": administration.err(),

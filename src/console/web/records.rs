@@ -11,12 +11,14 @@ use serde_json::{Value, json};
 
 use super::document::exact;
 use super::failure::ApiError;
+use super::registry_link::{DecodedJson, PartDecoding, SearchDecoder};
 use super::viewer::Viewer;
 use crate::client::{
     Cluster, FetchLimits, Fetcher, Flow, OffsetAt, Progress, Span, TopicInfo, offsets,
 };
 use crate::insight::place::Place;
 use crate::record::Record;
+use crate::registry::client::RecordPart;
 use crate::types::{Offset, Timestamp};
 
 const PAGE_RECORDS: usize = 50;
@@ -56,6 +58,8 @@ pub(super) struct RecordSearch {
     follows: bool,
     /// Leave out the records of open and aborted transactions.
     reads_committed: bool,
+    /// Show and filter the stored bytes, even if they name a schema.
+    is_raw: bool,
     key: String,
     /// `NAME`, or `NAME=TEXT`.
     header: String,
@@ -86,6 +90,8 @@ struct Findings {
     read_records: u64,
     read_bytes: usize,
     matches: u64,
+    /// The number of undecodable records that the filter hides, and the problem of the first.
+    undecoded: (u64, Option<String>),
 }
 
 fn pattern(text: &str) -> Result<Option<Regex>, ApiError> {
@@ -154,8 +160,32 @@ fn shown(bytes: Option<&[u8]>, length_max: usize) -> Value {
     }
 }
 
+/// A key or value, with its schema or the reason why it is not decoded.
+fn shown_part(bytes: Option<&[u8]>, decoding: &PartDecoding) -> Value {
+    match decoding {
+        None => shown(bytes, SHOWN_BYTES_MAX),
+        Some(Ok(DecodedJson { label, kind, json })) => json!({
+            "text": json[..json.floor_char_boundary(SHOWN_BYTES_MAX)],
+            "size": json.len(),
+            "is_cut": json.len() > SHOWN_BYTES_MAX,
+            "schema": { "type": kind.name(), "id": label.to_string() },
+        }),
+        Some(Err(problem)) => {
+            let mut part = shown(bytes, SHOWN_BYTES_MAX);
+            part["error"] = problem.as_str().into();
+            part
+        }
+    }
+}
+
 impl Findings {
-    fn take(&mut self, filter: &RecordFilter, partition: i32, record: &Record<'_>) -> Flow {
+    fn take(
+        &mut self,
+        filter: &RecordFilter,
+        decoder: &mut Option<SearchDecoder<'_>>,
+        partition: i32,
+        record: &Record<'_>,
+    ) -> Flow {
         if self.stops.contains_key(&partition) {
             return Flow::More;
         }
@@ -163,13 +193,27 @@ impl Findings {
         let parts = [record.key, record.value].into_iter().chain(headers);
         self.read_bytes += RECORD_BYTES_MIN + parts.flatten().map(<[u8]>::len).sum::<usize>();
         self.read_records += 1;
-        if filter.admits(record) {
-            self.keep(partition, record);
+        let decoded = RecordPart::BOTH.map(|part| decoder.as_mut()?.decode(record, part));
+        let [key, value] =
+            decoded.each_ref().map(|it| Some(it.as_ref()?.as_ref().ok()?.json.as_bytes()));
+        self.read_bytes += [key, value].into_iter().flatten().map(<[u8]>::len).sum::<usize>();
+        let is_admitted = filter.admits(&Record {
+            key: key.or(record.key),
+            value: value.or(record.value),
+            ..*record
+        });
+        if is_admitted {
+            self.keep(partition, record, &decoded);
+        } else if let Some(problem) = decoded.iter().flatten().find_map(|it| it.as_ref().err()) {
+            self.undecoded.0 += 1;
+            self.undecoded
+                .1
+                .get_or_insert_with(|| format!("{partition} @ {}, {problem}", record.offset));
         }
         if self.read_bytes < SEARCH_BYTES_MAX { Flow::More } else { Flow::Enough }
     }
 
-    fn keep(&mut self, partition: i32, record: &Record<'_>) {
+    fn keep(&mut self, partition: i32, record: &Record<'_>, [key, value]: &[PartDecoding; 2]) {
         let found = self.by_partition.entry(partition).or_default();
         if found.len() == PAGE_RECORDS && !self.keeps_last {
             self.stops.insert(partition, record.offset);
@@ -186,8 +230,8 @@ impl Findings {
             "partition": partition,
             "offset": exact(offset.get()),
             "timestamp": millis,
-            "key": shown(record.key, SHOWN_BYTES_MAX),
-            "value": shown(record.value, SHOWN_BYTES_MAX),
+            "key": shown_part(record.key, key),
+            "value": shown_part(record.value, value),
             "headers": headers,
             "header_count": record.headers.len(),
         });
@@ -323,6 +367,7 @@ fn offsets_left(spans: &[Span], next: impl Fn(&Span) -> Offset) -> i64 {
 pub(super) fn search(
     viewer: &Viewer,
     places: &SearchPlaces,
+    decoder: Option<SearchDecoder<'_>>,
     search: &RecordSearch,
 ) -> Result<Value, ApiError> {
     let _place = Arc::clone(places);
@@ -330,6 +375,7 @@ pub(super) fn search(
         return Err(ApiError::unavailable("the console runs too many searches: try again"));
     }
     let filter = RecordFilter::of(search)?;
+    let mut decoder = decoder.filter(|_| !search.is_raw);
     viewer.ask(|cluster| {
         cluster.set_read_committed(search.reads_committed);
         let mut topic = cluster.topic(&search.topic, false)?;
@@ -338,7 +384,7 @@ pub(super) fn search(
         let (spare, timeout) = (cluster.apart(), cluster.timeout());
         let mut fetcher =
             Fetcher::new(std::mem::replace(cluster, spare), vec![topic], Vec::new(), timeout);
-        let mut page = find(&mut fetcher, search, &filter, &whole)?;
+        let mut page = find(&mut fetcher, search, &filter, &mut decoder, &whole)?;
         let mut notes = fetcher.take_warnings();
         notes.dedup();
         notes.extend(
@@ -356,6 +402,7 @@ fn find(
     fetcher: &mut Fetcher,
     search: &RecordSearch,
     filter: &RecordFilter,
+    decoder: &mut Option<SearchDecoder<'_>>,
     whole: &[Span],
 ) -> Result<Value, ApiError> {
     // The newest matches of a filter are looked for further back.
@@ -366,7 +413,7 @@ fn find(
         let wanted = offsets_left(&spans, |it| it.position);
         let mut findings = Findings { keeps_last: window.is_some(), ..Findings::default() };
         fetcher.assign(spans);
-        let spans = read(fetcher, filter, &mut findings)?;
+        let spans = read(fetcher, filter, decoder, &mut findings)?;
         let records = findings.page();
         let left = offsets_left(&spans, |it| findings.next(it));
         attempts += 1;
@@ -381,6 +428,7 @@ fn find(
             "records": records,
             "cursor": cursor.collect::<BTreeMap<i32, Value>>(),
             "read": findings.read_records,
+            "undecoded": findings.undecoded,
             "left": left,
             "window": window,
         }));
@@ -391,17 +439,25 @@ fn find(
 fn read(
     fetcher: &mut Fetcher,
     filter: &RecordFilter,
+    decoder: &mut Option<SearchDecoder<'_>>,
     findings: &mut Findings,
 ) -> Result<Vec<Span>, ApiError> {
     let (begun, mut full) = (Instant::now(), Vec::new());
     let partition_bytes =
         if filter.is_set() { 8 * LIMITS.partition_bytes } else { LIMITS.partition_bytes };
     fetcher.set_limits(FetchLimits { partition_bytes, ..LIMITS });
-    while begun.elapsed() < SEARCH_TIME_MAX
-        && fetcher
-            .poll(Duration::ZERO, |span, record| findings.take(filter, span.partition, record))?
-            == Progress::Going
-    {
+    while begun.elapsed() < SEARCH_TIME_MAX {
+        let mut first_taken = None;
+        let progress = fetcher.poll(Duration::ZERO, |span, record| {
+            let flow = findings.take(filter, decoder, span.partition, record);
+            // Decoding one response can take long. The wait for it and for the first schema does not count.
+            let is_late = decoder.is_some()
+                && first_taken.get_or_insert_with(Instant::now).elapsed() > SEARCH_TIME_MAX;
+            if is_late { Flow::Enough } else { flow }
+        })?;
+        if progress == Progress::Done {
+            break;
+        }
         let (stopped, open): (Vec<Span>, _) =
             fetcher.spans().iter().partition(|it| findings.stops.contains_key(&it.partition));
         full.extend(stopped);

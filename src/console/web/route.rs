@@ -1,6 +1,7 @@
 //! Decides how a viewer reaches the brokers, and what the viewer may do.
 
 use core::time::Duration;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use serde::Deserialize;
@@ -31,6 +32,8 @@ const TRUST_SETTINGS: [&str; 6] = [
     "ssl.enabled.protocols",
 ];
 const NEEDS_USER: &str = "this needs the login of a user, so that ACLs apply";
+const NEEDS_REGISTRY_ACCESS: &str = "without a user's login, this registry's schemas are shown \
+    only where records are; console.records.enable=true shows both here";
 const NO_OWN_LOGIN: &str = "the broker has no usable credentials for its own listener: log in as a \
     user, or check the listener's key store and the username and password of its JAAS entry";
 
@@ -200,6 +203,18 @@ impl<'a> ClusterAccess<'a> {
         json!({ "password": self.has_passwords(), "token": has_admin_token || self.has_tokens() })
     }
 
+    /// Whether a viewer is known to reach the registry's port without the console.
+    fn is_registry_open(&self, is_local: bool) -> bool {
+        let operation = &self.settings.operation;
+        let is_reached = |ip: IpAddr| {
+            is_local
+                || ip.is_unspecified()
+                || !ip.is_loopback() && operation.admin_address.is_some_and(|it| it.ip() == ip)
+        };
+        operation.console_registry_url.is_none()
+            && operation.registry_address.is_some_and(|it| is_reached(it.ip()))
+    }
+
     pub(super) fn rights(&self, viewer: &Viewer, is_local: bool) -> Rights {
         let (console, is_user) =
             (self.settings.operation.console, viewer.identity != Identity::Node);
@@ -213,6 +228,10 @@ impl<'a> ClusterAccess<'a> {
             ),
             _ => Ok(()),
         };
+        let schemas = match is_user || self.is_registry_open(is_local) {
+            true => details,
+            false => details.and(records.map_err(|_| NEEDS_REGISTRY_ACCESS)),
+        };
         let changes = if console.allows_changes {
             Ok(())
         } else {
@@ -225,6 +244,7 @@ impl<'a> ClusterAccess<'a> {
         Rights {
             details,
             records: details.and(records),
+            schemas,
             changes: changes.and(details),
             administration,
         }

@@ -48,6 +48,8 @@ pub(super) struct Rights {
     /// Settings, users and ACLs.
     pub(super) details: Result<(), &'static str>,
     pub(super) records: Result<(), &'static str>,
+    /// Subjects, and the decoding of records.
+    pub(super) schemas: Result<(), &'static str>,
     pub(super) changes: Result<(), &'static str>,
     /// Deleting topics and groups, and editing ACLs.
     pub(super) administration: Result<(), &'static str>,

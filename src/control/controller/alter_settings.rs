@@ -4,7 +4,7 @@ use core::fmt;
 use std::collections::BTreeMap;
 
 use super::setting_authors::{authors_after, without_authors};
-use super::{Answer, Batch, Decision, Policy, TOO_LARGE, own_settings, tiering};
+use super::{Answer, Batch, Decision, Policy, TOO_LARGE, own_settings, schemas_topic, tiering};
 use crate::config::{
     self, ClientMetricsSettings, Definition, Effect, GroupSettings, Operation, TopicSettings,
     altered_list, check_alterable,
@@ -282,7 +282,8 @@ fn check_settings(
         resource_type::TOPIC => {
             let fit = |it: &Settings| TopicSettings::resolve(it, policy.settings).is_ok();
             let after = &in_effect((before, after), fit);
-            tiering::check_topic(image, policy, [before, after])
+            schemas_topic::check_policy(image, policy, &alteration.resource, (Some(before), after))
+                .and_then(|()| tiering::check_topic(image, policy, [before, after]))
                 .map_err(AlterSettingsError::Setting)
         }
         resource_type::GROUP => {

@@ -1,7 +1,7 @@
 //! Adds partitions to topics.
 
 use super::placement::{self, ALL_CORDONED, DirectoryChooser, InvalidAssignment, PARTITIONS_MAX};
-use super::{Allowance, Answer, Decision, Exhausted, Policy};
+use super::{Allowance, Answer, Decision, Exhausted, Policy, schemas_topic};
 use crate::metadata::{
     Image, MetadataRecord, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, Topic, tally,
 };
@@ -47,6 +47,8 @@ pub enum CreatePartitionsError {
          partition is stored: with another number, share groups would lose their progress"
     )]
     ShareStates,
+    #[error("this topic holds the schema registry, and must have one partition")]
+    Schemas,
     #[error("{ALL_CORDONED}")]
     AllCordoned,
     #[error("one request may create {PARTITIONS_MAX} partitions in all: use several requests")]
@@ -77,6 +79,9 @@ pub(super) fn decide(
             OFFSETS_TOPIC => return Err(CreatePartitionsError::Groups),
             TRANSACTIONS_TOPIC => return Err(CreatePartitionsError::Transactions),
             SHARE_STATE_TOPIC => return Err(CreatePartitionsError::ShareStates),
+            name if schemas_topic::is_guarded(image, policy.settings, name) => {
+                return Err(CreatePartitionsError::Schemas);
+            }
             _ => {}
         }
         let replicas = plan(image, policy, prng, topic, wanted, left)?;

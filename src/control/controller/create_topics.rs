@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::placement::{self, ALL_CORDONED, DirectoryChooser, InvalidAssignment, PARTITIONS_MAX};
-use super::{Allowance, Answer, Batch, Decision, Exhausted, Policy, TOO_LARGE};
+use super::{Allowance, Answer, Batch, Decision, Exhausted, Policy, TOO_LARGE, schemas_topic};
 use crate::metadata::{
     Image, InvalidTopicName, MetadataRecord, name_in_metrics, resource_type, tally,
     validate_topic_name,
@@ -174,6 +174,10 @@ fn plan(
     } else {
         assigned(image, topic)?
     };
+    if replicas.len() > 1 && schemas_topic::is_guarded(image, policy.settings, &topic.name) {
+        let reason = "this topic holds the schema registry, and must have one partition";
+        return Err(CreateTopicError::Request(reason));
+    }
     let mut settings = BTreeMap::new();
     for (name, value) in &topic.settings {
         let Some(value) = value else {
@@ -184,6 +188,7 @@ fn plan(
     }
     super::tiering::check_topic(image, policy, [&BTreeMap::new(), &settings])
         .and_then(|()| super::own_settings::check(image, policy, settings.iter()))
+        .and_then(|()| schemas_topic::check_policy(image, policy, &topic.name, (None, &settings)))
         .map_err(CreateTopicError::Setting)?;
     Ok(Plan { replicas, settings })
 }

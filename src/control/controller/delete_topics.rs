@@ -1,6 +1,6 @@
 //! Deletes topics.
 
-use super::{Allowance, Answer, Decision, Exhausted, Policy};
+use super::{Allowance, Answer, Decision, Exhausted, Policy, schemas_topic};
 use crate::metadata::{Image, MetadataRecord, tally};
 use crate::types::Uuid;
 
@@ -32,6 +32,11 @@ pub enum DeleteTopicError {
     Unclear,
     #[error("topics cannot be deleted while delete.topic.enable is false")]
     Disabled,
+    #[error(
+        "this topic holds the schema registry: it cannot be deleted while a node has \
+         schema.registry.listen"
+    )]
+    Schemas,
     #[error("{0}")]
     Exhausted(Exhausted),
 }
@@ -55,6 +60,9 @@ pub(super) fn decide(
         results.push(found.and_then(|topic| {
             if !policy.settings.topic_creation.deletion {
                 return Err(DeleteTopicError::Disabled);
+            }
+            if schemas_topic::is_guarded(image, policy.settings, &topic.name) {
+                return Err(DeleteTopicError::Schemas);
             }
             if named[&topic.id] > 1 {
                 return Err(DeleteTopicError::Duplicate);

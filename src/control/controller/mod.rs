@@ -17,6 +17,7 @@ mod move_partitions;
 mod own_settings;
 mod placement;
 mod reachability;
+pub mod schemas_topic;
 mod security;
 pub mod setting_authors;
 mod start;

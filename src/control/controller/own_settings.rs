@@ -2,10 +2,12 @@
 //! release. Such a node would drop them, or refuse later changes of the same topic.
 
 use super::Policy;
-use crate::config::{BALANCING, LatencyObjective, MAINTENANCE, OBJECTIVES, TIERED_TOPIC};
+use crate::config::{
+    BALANCING, LatencyObjective, MAINTENANCE, OBJECTIVES, SCHEMA_VALIDATION, TIERED_TOPIC,
+};
 use crate::metadata::{
-    DELIVERY_LEVEL, FeatureRanges, Image, METADATA_VERSION, MILLSTREAM_REPLICATION, TIERING_LEVEL,
-    UPKEEP_LEVEL, metadata_level,
+    DELIVERY_LEVEL, FeatureRanges, Image, METADATA_VERSION, MILLSTREAM_REPLICATION, SCHEMAS_LEVEL,
+    TIERING_LEVEL, UPKEEP_LEVEL, metadata_level,
 };
 
 /// Settings that a node has if it supports the `metadata.version` of Kafka 4.4.
@@ -42,6 +44,7 @@ fn needed_level(name: &str, value: &str) -> Option<(&'static str, i16)> {
             Some((MILLSTREAM_REPLICATION, DELIVERY_LEVEL))
         }
         OBJECTIVES | MAINTENANCE => Some(upkeep),
+        _ if SCHEMA_VALIDATION.contains(&name) => Some((MILLSTREAM_REPLICATION, SCHEMAS_LEVEL)),
         _ if name.starts_with(BALANCING) => Some(upkeep),
         _ => OF_KAFKA_4_4.contains(&name).then_some((METADATA_VERSION, metadata_level::KAFKA_4_4)),
     }

@@ -24,9 +24,10 @@ pub use self::admission::add_listeners_advice;
 pub use self::bucket::{BUCKET_FULL, BUCKET_MATCHED, BUCKET_OWNER, BUCKET_SOURCE};
 pub use self::feature::{
     DEAD_LETTERS_LEVEL, DELIVERY_LEVEL, ELIGIBLE_LEADERS_VERSION, FEATURES, FORMAT_11_LEVEL,
-    Feature, GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION, MILLSTREAM_REPLICATION,
-    MILLSTREAM_TIERING, SHARE_GROUPS_LEVEL, SHARE_VERSION, STREAMS_VERSION, TIERING_LEVEL,
-    TRANSACTION_VERSION, UPKEEP_LEVEL, consequence_of_level, known_features, supported_features,
+    Feature, GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION, MILLSTREAM_REGISTRY,
+    MILLSTREAM_REPLICATION, MILLSTREAM_TIERING, SCHEMAS_LEVEL, SHARE_GROUPS_LEVEL, SHARE_VERSION,
+    STREAMS_VERSION, TIERING_LEVEL, TRANSACTION_VERSION, UPKEEP_LEVEL, consequence_of_level,
+    known_features, supported_features,
 };
 pub use self::image::{ApplyError, Image, Topic};
 pub use self::journal::{JournalEntry, SnapshotFault};
@@ -50,6 +51,8 @@ pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// The topic that holds the state of share partitions, one partition for each coordinator.
 pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
+/// The topic that holds the schema registry, in the format of Confluent's.
+pub const SCHEMAS_TOPIC: &str = "_schemas";
 
 pub const IN_SYNC_MIN_SETTING: &str = "min.insync.replicas";
 

@@ -7,6 +7,7 @@ mod history;
 mod moment;
 mod objects;
 mod role;
+mod schemas;
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -15,13 +16,14 @@ use self::history::StoredHistory;
 pub use self::moment::{OffsetsChoice, RestoredMoment};
 use self::objects::Objects;
 pub use self::role::RestoredRole;
+pub use self::schemas::{StoredSchemaBackup, StoredSchemas};
 use crate::config::{TIERED_TOPIC, asks_for_tiering};
 use crate::disk::Change;
 use crate::import::commit;
 use crate::log::RetentionLimits;
 use crate::metadata::{
     Broker, DirectoryState, Image, JournalEntry, MetadataRecord, OFFSETS_TOPIC, PartitionState,
-    SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, Topic, resource_type,
+    SCHEMAS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, Topic, resource_type,
 };
 use crate::prng::Prng;
 use crate::store::{META_PROPERTIES, MetaProperties};
@@ -311,12 +313,18 @@ impl RestorePlan {
             self.moment.is_some()
                 && self.image.topic(id).is_some_and(|it| asks_for_tiering(&it.settings))
         };
-        let lossy: Vec<_> = self.topics.iter().filter(|it| !keeps_results(it.id)).collect();
+        let topics = self.topics.iter().filter(|it| it.name != SCHEMAS_TOPIC);
+        let lossy: Vec<_> = topics.filter(|it| !keeps_results(it.id)).collect();
         let may_skip = |((topic, _), offset): (&(String, i32), &Offset)| {
             *offset > Offset::ZERO && lossy.iter().any(|other| other.name != *topic)
         };
         let groups = self.offsets.iter().filter(|(_, offsets)| offsets.iter().any(may_skip));
         groups.map(|(group, _)| group.as_str()).collect()
+    }
+
+    /// A restored topic, with the settings that it has in the backup.
+    pub fn topic_named(&self, name: &str) -> Option<(&RestoredTopic, &BTreeMap<String, String>)> {
+        Some((moment::named(&self.topics, name)?, &*self.image.topic_named(name)?.settings))
     }
 
     pub fn acl_count(&self) -> usize {

@@ -21,6 +21,7 @@ use self::scram::ScramHash;
 use self::scram::server::{OwnAccount, ScramServer};
 use crate::SecurityError;
 use crate::config::{BrokerSettings, SecurityOptions};
+use crate::http::BearerToken;
 use crate::types::{LoginStep, Principal, SaslToken, Timestamp};
 
 const PLAIN: &str = "PLAIN";
@@ -84,6 +85,7 @@ pub struct SaslServer {
     mechanisms: Vec<(&'static str, Box<dyn ServerMechanism>)>,
     plain_users: Option<PlainUsers>,
     scram: Vec<ScramServer>,
+    tokens: Option<Arc<TokenValidator>>,
 }
 
 impl SaslServer {
@@ -103,7 +105,11 @@ impl SaslServer {
                     server.scram.push(scram.clone());
                     Box::new(scram)
                 }
-                (None, OAUTHBEARER) => Box::new(TokenValidator::load(&options, &jaas, warnings)?),
+                (None, OAUTHBEARER) => {
+                    let validator = TokenValidator::load(&options, &jaas, warnings)?;
+                    server.tokens = Some(Arc::clone(&validator));
+                    Box::new(validator)
+                }
                 (None, GSSAPI) => Box::new(KerberosServer::load(&options, &jaas)?),
                 (None, _) => {
                     Box::new(server.plain_users.insert(PlainUsers::load(&jaas, warnings)?).clone())
@@ -125,7 +131,7 @@ impl SaslServer {
         self.scram.iter().filter_map(ScramServer::own_account)
     }
 
-    /// Checks a password by PLAIN's users and the SCRAM credentials, for the admin port. It blocks
+    /// Checks a password by PLAIN's users and the SCRAM credentials, for the HTTP ports. It blocks
     /// for the hashing, equally long for an unknown user.
     pub fn check_password(
         &self,
@@ -140,6 +146,26 @@ impl SaslServer {
         }
         is_valid.then(|| Principal::user(user))
     }
+
+    /// Returns the principal and the expiry of an OAuth token, or the cause of its rejection. `None`
+    /// without OAUTHBEARER. It may block for the identity provider's keys.
+    pub fn check_token(
+        &self,
+        token: &BearerToken,
+    ) -> Option<Result<(Principal, Timestamp), String>> {
+        Some(self.tokens.as_ref()?.validate(&token.0.0).map_err(|fault| fault.cause))
+    }
+
+    /// Whether OAUTHBEARER is enabled, and accepts only signed tokens.
+    pub fn verifies_signatures(&self) -> bool {
+        self.tokens.as_ref().is_some_and(|it| it.verifies_signatures())
+    }
+}
+
+/// Checks a password by the credentials of both SCRAM mechanisms. It blocks for the hashing.
+pub fn is_scram_password(user: &str, password: &str, credentials: &dyn Credentials) -> bool {
+    let check = |hash| scram::server::check_password(hash, user, password, credentials);
+    ScramHash::ALL.map(check).contains(&true)
 }
 
 fn scram_server(

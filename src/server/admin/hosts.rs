@@ -39,6 +39,12 @@ pub(super) fn is_known(header: &str, settings: &BrokerSettings, tls: Option<&Tls
         || tls.is_some_and(|tls| tls.covers(host))
 }
 
+/// Whether `header` is in a domain of Docker or Kubernetes, in which no web site can have a name.
+pub(super) fn is_private(header: &str) -> bool {
+    let host = without_port(header).trim_end_matches('.');
+    [".internal", ".svc", ".cluster.local"].iter().any(|domain| host.ends_with(domain))
+}
+
 pub(super) fn without_port(authority: &str) -> &str {
     match authority.strip_prefix('[') {
         Some(bracketed) => bracketed.split_once(']').map_or(authority, |(host, _)| host),

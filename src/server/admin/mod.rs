@@ -1,16 +1,18 @@
 //! The admin HTTP port: metrics, liveness, readiness and the console. It runs on its own thread, which queries
 //! the cores and shares no state with them.
 
+mod access;
 mod hosts;
 mod login;
 mod pages;
 mod places;
+mod registry;
 mod site;
 
 use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use http_body_util::Full;
@@ -19,16 +21,18 @@ use hyper::header::{AUTHORIZATION, HOST};
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
-use millstream_security::tls;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
-use tokio_rustls::TlsAcceptor;
 
-use self::login::{AdminLogins, CERTIFICATE};
+use self::access::TLS_HANDSHAKE;
+use self::login::AdminLogins;
 use self::pages::words;
 use self::places::{AdminConnection, CONNECTIONS_MAX, ConnectionPhase, SharedPhase};
+pub use self::registry::{
+    RegistryCaller, RegistryPort, RegistryRequest, RegistryResponse, RegistryService,
+};
 pub use self::site::{Site, SiteLogin, SiteRequest, SiteResponse};
 use super::lag::AskLeaders;
 use super::observer::Observer;
@@ -45,8 +49,10 @@ const TURNS_MAX: usize = CONNECTIONS_MAX * 5 / 8;
 const CHECK_TURNS_MAX: usize = CONNECTIONS_MAX / 8;
 /// Number of consecutive ports to try if no port was configured.
 const PORTS_TRIED: u16 = 100;
-/// The first byte of a TLS handshake.
-const TLS_HANDSHAKE: u8 = 22;
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// The admin port, bound but not serving yet.
 #[derive(Debug)]
@@ -199,22 +205,9 @@ impl AdminService {
             return converse(stream, until, |_| async { words(StatusCode::BAD_REQUEST, advice) })
                 .await;
         }
-        let handshake = TlsAcceptor::from(Arc::clone(&tls.config)).accept(stream);
-        let stream = match timeout_at(until, handshake).await {
-            Ok(Ok(stream)) => stream,
-            Ok(Err(error)) => {
-                if let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref()) {
-                    self.logins.report_failure(host, None, CERTIFICATE, &tls::explain(error, true));
-                }
-                return;
-            }
-            Err(_) => return,
-        };
-        let chain = stream.get_ref().1.peer_certificates();
-        client.certified = chain.and_then(|chain| {
-            let report = |error: &_| self.logins.report_failure(host, None, CERTIFICATE, error);
-            tls.principal(Some(chain)).map_err(|error| report(&error.0)).ok()
-        });
+        let handshake = self.logins.access.shake_hands(&tls, stream, host);
+        let Ok(Some((stream, certified))) = timeout_at(until, handshake).await else { return };
+        client.certified = certified;
         converse(stream, until, |request| self.answer(request, &client)).await;
     }
 

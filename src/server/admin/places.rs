@@ -11,7 +11,7 @@ pub(super) const CONNECTIONS_MAX: usize = 64;
 /// The wait for a free place while the node works on all connections.
 const PAUSE: Duration = Duration::from_millis(2);
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(super) enum ConnectionPhase {
     /// The client has sent no byte yet.
     #[default]

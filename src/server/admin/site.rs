@@ -12,6 +12,8 @@ use hyper::{Method, Request, Response, StatusCode};
 
 use super::pages::words;
 use super::{AdminClient, AdminService, CONNECTIONS_MAX, hosts};
+use crate::audit::bounded;
+use crate::types::{Principal, Requester};
 
 /// Limit on the requests that the site works on, so that turns are left for metrics.
 const REQUESTS_MAX: usize = CONNECTIONS_MAX / 2;
@@ -68,7 +70,7 @@ fn text(headers: &HeaderMap, name: impl header::AsHeaderName) -> Option<String> 
 
 /// Whether the browser says that another origin has caused the request. Older browsers send only
 /// `Origin`.
-fn is_foreign(headers: &HeaderMap) -> bool {
+pub(super) fn is_foreign(headers: &HeaderMap) -> bool {
     if let Some(site) = text(headers, "sec-fetch-site") {
         return !matches!(site.as_str(), "same-origin" | "none");
     }
@@ -137,11 +139,13 @@ impl AdminService {
         };
         match &answer.login {
             Some(SiteLogin { user, failure: Some(cause) }) => {
-                self.logins.report_failure(client.host, user.as_deref(), MECHANISM, cause);
+                self.logins.access.report_failure(client.host, user.as_deref(), MECHANISM, cause);
                 tokio::time::sleep(settings.security.failure_delay).await;
             }
             Some(SiteLogin { user: Some(user), .. }) => {
-                self.logins.report_success(client.host, user, MECHANISM)
+                let who =
+                    Requester { principal: Principal::user(bounded(user)), host: client.host };
+                self.logins.access.report_success(&who, MECHANISM);
             }
             _ => {}
         }

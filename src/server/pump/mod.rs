@@ -3,6 +3,7 @@
 
 mod probing;
 mod questions;
+mod registry;
 mod securing;
 mod sending;
 mod syncing;
@@ -19,6 +20,7 @@ use std::time::Duration;
 use millstream_bucket::Bucket;
 use rustix::net::{SocketAddrAny, SocketFlags, acceptfrom_with};
 
+use self::registry::RegistryExchange;
 use self::securing::Published;
 pub(super) use self::securing::{Handshake, LoginDone, LoginPool, LoginWork};
 pub(super) use self::sending::SendLimits;
@@ -37,6 +39,7 @@ use super::log::Log;
 use super::mesh::{Mail, Mesh};
 use super::observer::Question;
 use super::read_pacer::PublishedLoad;
+use super::registry_link::RegistryLink;
 use super::ring::Completion;
 use super::security::Security;
 use super::shared_sync::SharedSyncs;
@@ -102,6 +105,7 @@ pub(super) struct Core {
     /// `None` if tiered storage is off.
     pub(super) bucket: Option<Bucket>,
     pub(super) security: Arc<Security>,
+    pub(super) registry: Arc<RegistryLink>,
 }
 
 /// Identifies a disk request by the `owner` and `token` that the shard gave it.
@@ -146,6 +150,7 @@ struct Pump {
     idle_memory: IdleMemory,
     log: Log,
     published: Published,
+    registry: RegistryExchange,
     /// Reply channels of the pending timestamp lookups, in order.
     lookups: VecDeque<Sender<(ShardId, Vec<Option<Timestamp>>)>>,
 }
@@ -190,6 +195,7 @@ pub(super) fn run(core: Core, limits: SendLimits) -> io::Result<(Exit, Pulse)> {
         idle_memory: IdleMemory::default(),
         log,
         published: Published::default(),
+        registry: RegistryExchange::default(),
         lookups: VecDeque::new(),
     };
     pump.driver.watch_readable(TOKEN_WAKER, pump.core.waker.descriptor());
@@ -218,6 +224,7 @@ impl Pump {
         let begun = self.poll(timeout, &mut completions)?;
         self.core.waker.is_awake();
         self.look_for_suspension(begun);
+        self.take_subjects();
         let mut now = begun;
         for completion in completions.drain(..) {
             self.completed(now, completion);
@@ -258,6 +265,7 @@ impl Pump {
         self.core.mesh.flush();
         self.answer_questions(now);
         self.publish_security();
+        self.publish_whereabouts();
         now.instant = clock::instant();
         self.polls.entered = now.instant;
         let nanos = now.instant.since(begun.instant).as_nanos() as u64;
@@ -481,6 +489,8 @@ impl Pump {
             Done::FileSystemSynced { device, result } => {
                 return self.file_system_synced(now, device, result);
             }
+            Done::RegistryConnected(descriptor) => return self.accept_registry(now, descriptor),
+            Done::SchemasAwaited(job) => return self.effect(now, Effect::Compute(job)),
             Done::BucketProbed => return self.effect(now, Effect::Listen),
         };
         self.core.shard.handle(now, input);
@@ -742,6 +752,9 @@ impl Pump {
                 self.log.write(now.instant, event);
             }
             Effect::Compute(job) => self.core.door.order(Work::Job(job)),
+            Effect::AwaitSchemas(job) => {
+                self.core.registry.await_schemas(job, self.core.door.bell())
+            }
             Effect::Connect { connection, address, target } => {
                 let securing = Securing::of(*target, &self.core.security);
                 self.core.door.connect(connection.get(), address, securing, &self.core.slots)

@@ -13,6 +13,13 @@ use crate::types::{Principal, Timestamp};
 
 pub(crate) struct StoredCredentials<'a>(pub(crate) &'a CarriedRecords);
 
+impl StoredCredentials<'_> {
+    /// The user's credentials for SCRAM-SHA-256 and SCRAM-SHA-512.
+    pub(crate) fn of_user(&self, user: &str) -> [Option<ScramCredential>; 2] {
+        [1, 2].map(|mechanism| self.scram(mechanism, user))
+    }
+}
+
 impl Credentials for StoredCredentials<'_> {
     fn scram(&self, mechanism: i8, name: &str) -> Option<ScramCredential> {
         let stored = self.0.get(&RemoveUserScramCredentialRecord { name, mechanism })?;

@@ -104,6 +104,25 @@ fn tls_server(
     })
 }
 
+/// Whether the cluster has SASL or an authorizer, or admits only clients with certificates, as far
+/// as this node's settings show.
+pub(crate) fn registry_needs_login(settings: &BrokerSettings) -> bool {
+    let security = &settings.security;
+    let outgoing = security.to_brokers.iter().chain([&security.to_controllers]);
+    let outgoing = outgoing.filter(|_| settings.cluster.is_some()).map(|it| it.protocol);
+    let mut protocols = security.listeners.values().map(|it| it.protocol).chain(outgoing);
+    let needs_certificates = settings.listeners.iter().all(|it| {
+        let options = settings.security_options(&it.endpoint.name, None);
+        it.protocol.has_tls()
+            && options.get("ssl.client.auth").is_some_and(|it| it.eq_ignore_ascii_case("required"))
+    });
+    security.authorizer.is_some()
+        || (needs_certificates && !settings.listeners.is_empty())
+        || protocols.any(|it| it.has_sasl())
+        // A node that is only a controller lacks the listeners to which the mechanisms apply.
+        || (settings.listeners.is_empty() && settings.is_set("sasl.enabled.mechanisms"))
+}
+
 fn admin_port_options(settings: &BrokerSettings) -> SecurityOptions {
     let (mut options, name) = (settings.security_options(ADMIN_LISTENER, None), "ssl.client.auth");
     // Health checks have no certificate, so only the port's own setting can require one.
@@ -111,7 +130,9 @@ fn admin_port_options(settings: &BrokerSettings) -> SecurityOptions {
         // Without a trust store, a certificate of any public authority would be a login.
         let stores = ["ssl.truststore.location", "ssl.truststore.certificates"];
         let has_trust = stores.iter().any(|it| options.get(it).is_some());
-        let is_login = has_trust && settings.operation.admin_needs_login;
+        let operation = &settings.operation;
+        let for_registry = operation.registry_address.is_some() && registry_needs_login(settings);
+        let is_login = has_trust && (operation.admin_needs_login || for_registry);
         options.set(name, if is_login { "requested" } else { "none" });
     }
     options.without("sasl.")
@@ -188,7 +209,9 @@ impl Configurations {
             all.to_brokers = load(security.to_brokers.as_ref().filter(|_| cluster.is_broker))?;
             all.to_controllers = load(Some(&security.to_controllers))?;
         }
-        if settings.operation.admin_has_tls && settings.operation.admin_address.is_some() {
+        let operation = &settings.operation;
+        let has_http = operation.admin_address.or(operation.registry_address).is_some();
+        if operation.admin_has_tls && has_http {
             all.admin_port = Some(admin_port_tls(settings)?);
             all.closed_admin_port = Some(Arc::new(closed_admin_port(settings)?));
         }
@@ -243,7 +266,9 @@ impl Security {
         security.all_sasl().for_each(|it| security.replaced.watch(&it));
         let all = &security.configurations;
         let has_connectors = all.to_brokers.is_some() || all.to_controllers.is_some();
-        if security.has_logins() || has_connectors || all.admin_port.is_some() {
+        // The registry admits no login before a renewal has loaded the stored alterations.
+        let for_http = all.admin_port.is_some() || settings.operation.registry_address.is_some();
+        if security.has_logins() || has_connectors || for_http {
             let watched = Arc::downgrade(&security);
             let thread = std::thread::Builder::new().name("renewal".to_owned());
             let started = thread.spawn(move || watch(&watched, &woken));
@@ -288,7 +313,7 @@ impl Security {
         self.configurations.sasl.values().filter(|it| !it.is_closed()).map(Renewable::get)
     }
 
-    /// `None` if the admin port has no TLS.
+    /// `None` if the admin port and the schema registry have no TLS.
     pub(crate) fn admin_tls(&self) -> Option<Arc<TlsServer>> {
         let port = self.configurations.admin_port.as_ref()?;
         let closed = self.configurations.closed_admin_port.as_ref().filter(|_| port.is_closed());

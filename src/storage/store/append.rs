@@ -58,6 +58,10 @@ pub enum AppendError {
     /// The broker is stopping.
     Stopping,
     Barred(super::AppendBarrier),
+    /// A conditional append expected another log end or leader epoch.
+    LogEndMoved,
+    /// The schema registry cannot tell now whether the batch's schema ids exist.
+    SchemasUnavailable,
 }
 
 pub type AppendAnswer = Result<Appended, AppendError>;
@@ -80,6 +84,8 @@ pub struct Batch<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum AppendClass {
     Ordinary,
+    /// A batch that may be appended only at the base offset and in the leader epoch of its header.
+    Conditional,
     Marker(Marker),
     /// A coordinator's record that ends a transaction.
     Decision,
@@ -128,6 +134,12 @@ impl AppendClass {
             }
             let ascends = after == partition.end().offset && header.base_offset >= after;
             return if ascends { Ok(None) } else { Err(AppendError::OutOfOrder) };
+        }
+        if matches!(self, Self::Conditional)
+            && (header.base_offset, header.leader_epoch)
+                != (partition.end().offset, partition.leader_epoch)
+        {
+            return Err(AppendError::LogEndMoved);
         }
         let segment_bytes = partition.settings.log.segment_bytes;
         if header.total_bytes() as u64 > segment_bytes {

@@ -70,6 +70,20 @@ impl Store {
         self.append_or_queue_as(&AppendClass::Decision, slot, batch, kept, Some(reply), now)
     }
 
+    /// As [`Store::append_or_queue`], but only at the base offset and in the leader epoch of
+    /// `header`. A queued batch is checked when it gets room.
+    pub fn append_conditionally(
+        &mut self,
+        slot: u32,
+        header: &BatchHeader,
+        body: &MemoryRange,
+        reply: Reply,
+        now: Now,
+    ) -> Outcome {
+        let (batch, kept) = (Batch { header, body, log_append_time: None }, || body.clone());
+        self.append_or_queue_as(&AppendClass::Conditional, slot, &batch, kept, Some(reply), now)
+    }
+
     /// Appends one batch with the offsets and the epoch that its leader gave it.
     pub fn append_as_follower(&mut self, slot: u32, batch: &Batch<'_>, now: Now) -> Outcome {
         let after = self.table[slot].end().offset;

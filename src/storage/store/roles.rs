@@ -158,7 +158,7 @@ impl Roles {
             let is_led = partition.is_leader() || !self.is_member;
             if let Some(barrier) = self.barriers.of(partition)
                 && is_led
-                && matches!(class, AppendClass::Ordinary)
+                && matches!(class, AppendClass::Ordinary | AppendClass::Conditional)
             {
                 partition.producers.refused(header, now);
                 return Err(AppendError::Barred(barrier));

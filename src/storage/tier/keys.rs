@@ -2,6 +2,7 @@
 
 use core::fmt;
 
+use super::SCHEMA_IDS_AFTER;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicPartition, Uuid};
 
 /// The name of a partition's manifest, the only object of its folder that is ever replaced.
@@ -39,6 +40,19 @@ impl ClusterKeys {
     /// The folder of the earlier versions of those backups, and of the leaders' marks.
     pub fn history(self, topic: Uuid) -> String {
         format!("{}history/", self.offsets(topic))
+    }
+
+    /// The folder of the numbered backups of `_schemas`.
+    pub fn schemas(self) -> String {
+        format!("{}/schemas/", self.0)
+    }
+
+    pub fn schema_backup(self, number: u32) -> String {
+        format!("{}{number}/", self.schemas())
+    }
+
+    pub fn schema_ids_after(self, id: i32) -> String {
+        format!("{}{SCHEMA_IDS_AFTER}{id}", self.schemas())
     }
 
     /// The object that a running cluster rewrites in each task interval.

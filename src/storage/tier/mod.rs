@@ -14,6 +14,7 @@ mod pages;
 mod purge;
 mod reader;
 mod repair;
+mod schemas;
 mod survey;
 mod upload;
 mod uploaded_end;
@@ -44,6 +45,10 @@ pub use self::pages::{
 };
 pub use self::purge::TopicPurge;
 pub use self::reader::{ReaderOutput, RemoteRead, RemoteReader};
+pub use self::schemas::{
+    SCHEMA_IDS_AFTER, SCHEMA_INDEX, SchemaBackupStep, SchemaBackupWriter, SchemaIndex,
+    SchemaLeadership, SchemaLogFacts, SchemaPiece, schema_backup_numbers,
+};
 pub use self::survey::FolderSurvey;
 pub use self::upload::{SegmentSource, SegmentUpload, UploadedSegment, upload};
 pub use self::uploaded_end::{EndLookup, EndStep, UploadedEnd};

@@ -5,11 +5,13 @@ use std::collections::VecDeque;
 use std::io::{self, Read as _, Write as _};
 use std::mem;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
 use super::login::{FramedLogin, LoginProgress, renewal_after};
 use super::notice::SILENCE_MAX;
-use super::waiting::WatchedStream;
+use super::waiting::{WatchedStream, is_silence};
 use super::{ClientError, TlsSession, host_of, mismatch, tls_failure};
 use crate::config::SecurityOptions;
 use crate::protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
@@ -169,6 +171,33 @@ impl Connection {
         Self::open_with(address, ConnectionSetup::new(plaintext(), response_timeout))
     }
 
+    /// Like [`Connection::open`], with the TLS and SASL of `connector`.
+    ///
+    /// # Errors
+    ///
+    /// Also fails if the handshake or the login fails.
+    pub fn open_secured(
+        address: &str,
+        connector: Arc<Connector>,
+        response_timeout: Duration,
+    ) -> Result<Self, ClientError> {
+        Self::open_with(address, ConnectionSetup::new(connector, response_timeout))
+    }
+
+    /// Speaks to the broker of this process, which has the other end of `socket`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the broker does not respond.
+    pub fn in_process(socket: UnixStream, response_timeout: Duration) -> Result<Self, ClientError> {
+        // Reads, writes and timeouts are the same system calls for both kinds of socket.
+        let stream = TcpStream::from(OwnedFd::from(socket));
+        let setup = ConnectionSetup::new(plaintext(), response_timeout);
+        let mut connection = Self { is_admitted: true, ..Self::over(stream, "this node", setup)? };
+        connection.ask_versions(API_VERSIONS_FIRST)?;
+        Ok(connection)
+    }
+
     pub(super) fn open_with(address: &str, setup: ConnectionSetup) -> Result<Self, ClientError> {
         let mut connection = Self::establish(address, setup)?;
         if !connection.ask_versions(API_VERSIONS_FIRST)? {
@@ -179,14 +208,19 @@ impl Connection {
 
     /// Connects and logs in, without learning the broker's API versions.
     pub(super) fn establish(address: &str, setup: ConnectionSetup) -> Result<Self, ClientError> {
+        let timeout = setup.lookup_timeout.min(setup.response_timeout);
+        let stream = connect(address, timeout.clamp(Duration::from_millis(1), CONNECT_TIMEOUT_MAX))
+            .and_then(|stream| stream.set_nodelay(true).map(|()| stream))
+            .map_err(|error| ClientError::Unreachable { address: address.to_owned(), error })?;
+        Self::over(stream, address, setup)
+    }
+
+    fn over(stream: TcpStream, address: &str, setup: ConnectionSetup) -> Result<Self, ClientError> {
         let ConnectionSetup { connector, brokers, response_timeout, lookup_timeout } = setup;
         // A socket timeout must not be zero, which would mean no timeout.
         let response_timeout = response_timeout.max(Duration::from_millis(1));
         let lookup_timeout = lookup_timeout.clamp(Duration::from_millis(1), response_timeout);
         let unreachable = |error| ClientError::Unreachable { address: address.to_owned(), error };
-        let stream =
-            connect(address, lookup_timeout.min(CONNECT_TIMEOUT_MAX)).map_err(unreachable)?;
-        stream.set_nodelay(true).map_err(unreachable)?;
         let secured =
             connector.secure(&stream, host_of(address), lookup_timeout).map_err(|error| {
                 let mismatch = match &error {
@@ -282,6 +316,29 @@ impl Connection {
     /// Fails if the connection breaks. The connection is unusable afterwards.
     pub fn call<'a, R: Request<'a>>(&mut self, request: &R) -> Result<Answer, ClientError> {
         self.call_at_most(i16::MAX, request)
+    }
+
+    /// Like [`Connection::call`], but waits for the start of the response as long as `keeps_waiting`
+    /// holds, which is asked after each `interval`. No other request may be in flight.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Connection::call`].
+    pub fn call_while<'a, R: Request<'a>>(
+        &mut self,
+        request: &R,
+        interval: Duration,
+        keeps_waiting: impl Fn() -> bool,
+    ) -> Result<Answer, ClientError> {
+        let pending = self.send(self.version(R::API, i16::MAX)?, request)?;
+        self.stream.set_read_timeout(Some(interval)).map_err(|error| self.ended(error))?;
+        while let Err(error) = self.stream.peek(&mut [0]) {
+            let is_quiet = is_silence(&error) || error.kind() == io::ErrorKind::Interrupted;
+            if !is_quiet || !keeps_waiting() {
+                return Err(self.ended(error));
+            }
+        }
+        self.receive(pending)
     }
 
     /// Like [`Connection::call`], with an API version of at most `version_max`.

@@ -421,6 +421,7 @@ impl Producer {
             acks: self.options.acks.wire(),
             timeout_ms: i32::try_from(wait).unwrap_or(i32::MAX),
             topic_data: Array::new(&topics),
+            ..Default::default()
         };
         let by_id = self.topic.id != Uuid::ZERO;
         let mut version_max = if by_id { i16::MAX } else { LAST_VERSION_WITH_NAMES };

@@ -1,12 +1,13 @@
 //! The authenticated identity of a client or node.
 
 use core::fmt;
-use core::net::IpAddr;
+use core::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use super::Timestamp;
 
 const ANONYMOUS: &str = "User:ANONYMOUS";
+const OWN_REGISTRY: &str = "Node:schema-registry";
 
 /// A principal such as `User:alice`. Its name may be chosen by a client, so logs must escape it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -78,6 +79,18 @@ impl fmt::Display for Principal {
 pub struct Requester {
     pub principal: Principal,
     pub host: IpAddr,
+}
+
+impl Requester {
+    /// The schema registry in this process. No TCP connection has its address.
+    pub fn own_registry() -> Self {
+        let principal = Principal { text: OWN_REGISTRY.into(), is_from_token: false };
+        Self { principal, host: Ipv4Addr::UNSPECIFIED.into() }
+    }
+
+    pub fn is_own_registry(&self) -> bool {
+        self.principal.as_str() == OWN_REGISTRY && self.host.is_unspecified()
+    }
 }
 
 /// A SASL message. `Debug` shows only its length, because it may hold a password.

@@ -302,11 +302,20 @@ fn lose_the_majority([node, second, _]: &mut [Node; 3]) {
 fn a_development_cluster_starts_and_ends_with_one_signal() {
     let (scratch, port) = (Folder::temporary(), free_ports(300));
     let line = format!("cluster dev --nodes 3 --port {port} --data {}", scratch.path().display());
+    let busy_registry = std::net::TcpListener::bind(("127.0.0.1", port + 189)).unwrap();
     // `timeout` forwards signals, and stops the cluster if this test fails.
     let mut dev = Command::new("timeout");
     dev.args(["--foreground", "90"]).arg(binary()).args(words(&line));
     let mut dev = dev.stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(dev.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let urls = lines.find(|line| line.starts_with("The schema registry is at ")).unwrap();
+    let registries = urls.split(',').map(|it| it.split_once("http://").unwrap().1.parse().unwrap());
+    let registries: Vec<std::net::SocketAddr> = registries.collect();
+    assert_eq!([registries[0].port(), registries[2].port()], [port + 89, port + 289]);
+    assert_ne!(registries[1], busy_registry.local_addr().unwrap());
+    for address in registries {
+        has(&millstream_testing::admin::get(address, "/schemas/types").unwrap(), "AVRO");
+    }
     assert!(lines.any(|line| line.starts_with("Ctrl-C")));
     let ask =
         |line: &str| finish(millstream(&words(&format!("{line} -b 127.0.0.1:{port}"))), b"x\n");

@@ -194,7 +194,13 @@ fn hang(broker: &Node) {
     let partition_data = Array::new(&partitions);
     let topics = [TopicProduceData { name: "t", partition_data, ..Default::default() }];
     let (transactional_id, topic_data) = (Some("stray"), Array::new(&topics));
-    let request = ProduceRequest { transactional_id, acks: -1, timeout_ms: 30_000, topic_data };
+    let request = ProduceRequest {
+        transactional_id,
+        acks: -1,
+        timeout_ms: 30_000,
+        topic_data,
+        ..Default::default()
+    };
     Connection::open(&broker.bootstrap(), PATIENCE).unwrap().call_at_most(11, &request).unwrap();
 }
 

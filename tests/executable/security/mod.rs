@@ -1,6 +1,6 @@
 //! TLS, SASL and ACLs.
 
-mod administration;
+pub mod administration;
 mod certificates;
 mod commands;
 mod credentials;

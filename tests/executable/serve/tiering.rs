@@ -468,6 +468,10 @@ fn the_bucket_of_each_released_format_is_restored() {
         assert!(output.status.success(), "format {format}: {output:?}");
         let node = start_in(folder, &bucket);
         assert_has_numbers(&node, 5000, format);
+        if format >= 14 {
+            let schemas = String::from_utf8(node.run(&["consume", "_schemas"])).unwrap();
+            assert!(schemas.contains("old-value") && schemas.ends_with("{\"id\":100007}\n"));
+        }
         // Earlier archives have no group, and no versions of the offsets.
         if format >= 11 {
             let report: Value = serde_json::from_slice(&output.stdout).unwrap();

@@ -87,6 +87,7 @@ const SAMPLES: &[(&str, &str, &[&str])] = &[
     ),
     ("flush.messages", "1", &[]),
     ("log.flush.interval.messages", "1", &[FROM_MEMORY]),
+    ("schema.registry.listen", "localhost:8081", &[]),
     ("memory.bytes", "100000000", &[]),
     ("latency.objectives", "ack.p99<5ms", &[]),
     ("wal.commit.bytes.max", "4096", &[]),

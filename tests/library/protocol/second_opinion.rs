@@ -47,6 +47,9 @@ fn words(value: &impl Debug) -> Vec<String> {
     while let Some(at) = words.iter().position(is_unshared) {
         words.drain(at..at + 3);
     }
+    while let Some(at) = words.iter().position(|word| word == "millstream_log_end") {
+        words.drain(at..at + 2);
+    }
     words
 }
 

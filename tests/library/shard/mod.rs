@@ -7,6 +7,7 @@ mod crowds;
 mod gate;
 mod journal;
 mod node;
+mod schema_ids;
 mod stopping;
 #[expect(dead_code, reason = "hostile requests are for fuzzing")]
 mod world;

@@ -13,7 +13,9 @@ use millstream::io::{
     Buffer, DiskDone, DiskError, DiskOp, DiskRequest, DiskResult, FileHandle, FileName, FreeSpace,
     OpenFile,
 };
-use millstream::protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
+use millstream::protocol::messages::create_topics::{
+    CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
+};
 use millstream::protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use millstream::protocol::messages::produce::{
     PartitionProduceData, ProduceRequest, TopicProduceData,
@@ -22,7 +24,7 @@ use millstream::protocol::{
     Array, Message as _, Records, Request, Writer, messages, write_request,
 };
 use millstream::quota::Limits;
-use millstream::record::{BatchBuilder, BatchOptions, NewRecord};
+use millstream::record::{BatchBuilder, BatchOptions, NewRecord, SubjectIndex};
 use millstream::request::Identity;
 use millstream::shard::{Effect, Input, Shard, ShardConfig};
 use millstream::store::StoreConfig;
@@ -126,6 +128,8 @@ pub struct World {
     stalled: bool,
     /// Bytes sent to the client.
     pub sent_bytes: u64,
+    /// The ids that the schema registry finds when it catches up; `None` if it cannot.
+    pub registered: Option<SubjectIndex>,
 }
 
 impl World {
@@ -168,6 +172,7 @@ impl World {
             closed: false,
             stalled: false,
             sent_bytes: 0,
+            registered: None,
         };
         world.inputs.push_back(Input::Start);
         world.settle();
@@ -182,8 +187,23 @@ impl World {
 
     /// Like [`World::new`], with additional settings.
     pub fn with(overrides: &[&str]) -> Self {
+        Self::with_topic(overrides, &[])
+    }
+
+    /// Like [`World::new`], with a topic whose values need a schema id. The shard knows `subjects`.
+    #[allow(dead_code, reason = "not for the fuzz targets")]
+    pub fn validating(subjects: SubjectIndex) -> Self {
+        let setting =
+            CreatableTopicConfig { name: "confluent.value.schema.validation", value: Some("true") };
+        let mut world = Self::with_topic(&["schema.registry.listen=localhost:0"], &[setting]);
+        world.shard.set_subjects(subjects);
+        world
+    }
+
+    fn with_topic(overrides: &[&str], settings: &[CreatableTopicConfig<'_>]) -> Self {
         let mut world = Self::start(config(overrides), LISTENER);
         let topics = [CreatableTopic {
+            configs: Array::new(settings),
             name: TOPIC,
             num_partitions: 1,
             replication_factor: 1,
@@ -406,6 +426,11 @@ impl World {
                     let (id, reply) = (job.id, job.reply);
                     self.inputs.push_back(Input::Computed { id, reply, result: job.run() });
                 }
+                Effect::AwaitSchemas(mut job) => {
+                    let (id, reply, found) = (job.id, job.reply, &self.registered);
+                    job.renew_subjects(found.clone().unwrap_or_default(), found.is_some());
+                    self.inputs.push_back(Input::Computed { id, reply, result: job.run() });
+                }
                 Effect::Figures(order) => {
                     let document = Some("{}".into());
                     self.inputs.push_back(Input::Figures { reply: order.reply, document });
@@ -619,12 +644,16 @@ pub fn large_commit() -> Vec<u8> {
 
 /// A Produce request with one record of 1 KiB and `acks=all`.
 pub fn produce() -> Vec<u8> {
-    let mut builder = BatchBuilder::new(BatchOptions::default());
-    let value = [7; 1024];
-    let record = NewRecord { timestamp: START, key: None, value: Some(&value), headers: &[] };
-    builder.append(&record).expect("one record");
+    produce_values(BatchOptions::default(), &[7; 1024], 1)
+}
+
+/// A Produce request with `count` equal records and `acks=all`.
+pub fn produce_values(options: BatchOptions, value: &[u8], count: usize) -> Vec<u8> {
+    let mut builder = BatchBuilder::new(options);
+    let record = NewRecord { timestamp: START, key: None, value: Some(value), headers: &[] };
+    (0..count).for_each(|_| builder.append(&record).expect("a small batch"));
     let mut bytes = Vec::new();
-    builder.finish(&mut bytes).expect("one record");
+    builder.finish(&mut bytes).expect("a small batch");
     let partitions = [PartitionProduceData { index: 0, records: Some(Records::Bytes(&bytes)) }];
     let topics = [TopicProduceData {
         name: TOPIC,

@@ -41,6 +41,12 @@ pub struct OperationSettings {
     /// The names in `admin.allowed.hosts`.
     pub admin_hosts: Vec<String>,
     pub console: ConsoleSettings,
+    /// Address of the schema registry; `None` disables it.
+    pub registry_address: Option<SocketAddr>,
+    /// The registry that the console uses instead of the node's own.
+    pub console_registry_url: Option<String>,
+    /// `USER:PASSWORD` for that registry.
+    pub console_registry_login: Option<Secret>,
     pub log_format: LogFormat,
     /// Minimum level that is logged, as a `tracing` level name.
     pub log_level: String,
@@ -49,6 +55,7 @@ pub struct OperationSettings {
 
 pub(super) fn read(reader: &Reader<'_>) -> Result<OperationSettings, SettingError> {
     let json = reader.text("log.format")? == "json";
+    let given = |name| reader.text(name).map(|text| Some(text).filter(|it| !it.is_empty()));
     Ok(OperationSettings {
         admin_address: admin_address(reader)?,
         admin_is_chosen: !reader.is_default("admin.listen"),
@@ -66,6 +73,9 @@ pub(super) fn read(reader: &Reader<'_>) -> Result<OperationSettings, SettingErro
             allows_changes: reader.boolean("console.changes.enable")?,
             allows_administration: reader.boolean("console.administration.enable")?,
         },
+        registry_address: registry_address(reader)?,
+        console_registry_url: given("console.schema.registry.url")?,
+        console_registry_login: given("console.schema.registry.user.info")?.map(Secret),
         log_format: if json { LogFormat::Json } else { LogFormat::Text },
         log_level: reader.text("log.level")?,
         is_in_maintenance: reader.boolean("maintenance.enable")?,
@@ -80,5 +90,19 @@ fn admin_address(reader: &Reader<'_>) -> Result<Option<SocketAddr>, SettingError
     text.parse().map(Some).map_err(|_| {
         let problem = "expected an address and a port, such as 127.0.0.1:9644, or nothing";
         reader.refuse("admin.listen", problem.to_owned())
+    })
+}
+
+fn registry_address(reader: &Reader<'_>) -> Result<Option<SocketAddr>, SettingError> {
+    let text = reader.text("schema.registry.listen")?;
+    let numeric = match text.rsplit_once(':') {
+        None if text.is_empty() => return Ok(None),
+        Some(("", port)) => format!("0.0.0.0:{port}"),
+        Some(("localhost", port)) => format!("127.0.0.1:{port}"),
+        _ => text,
+    };
+    numeric.parse().map(Some).map_err(|_| {
+        let problem = "expected an IP address or localhost, and a port, such as 0.0.0.0:8081";
+        reader.refuse("schema.registry.listen", problem.to_owned())
     })
 }

@@ -40,6 +40,13 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
          and move partitions."),
     row("console.administration.enable", Boolean, Some("false"), Any, ReadOnly, Effective,
         "Whether viewers of the console may delete topics and groups, and edit ACLs."),
+    row("console.schema.registry.url", Text, None, Any, ReadOnly, Effective,
+        "The URL of the schema registry with which the console decodes records; if unset, the \
+         node's own registry."),
+    row("console.schema.registry.user.info", Password, None, Any, ReadOnly, Effective,
+        "The login for console.schema.registry.url, as USER:PASSWORD."),
+    row("schema.registry.listen", Text, Some(""), Any, ReadOnly, Effective,
+        "The address of the schema registry, as HOST:PORT; an empty value disables the registry."),
     row("latency.objectives", List, Some(""), ItemsOrNone, ClusterWide, Effective,
         "Up to four limits on the time until an acknowledgement or a delivery, such as \
          ack.p99<5ms or delivery.p99<20ms, for all topics that have none of their own."),
@@ -196,4 +203,9 @@ pub(super) static TOPIC_ROWS: &[Definition] = &[
         Effective,
         "Up to four limits on the time until an acknowledgement or a delivery, such as \
          ack.p99<5ms or delivery.p99<20ms."),
+    inheriting("confluent.key.schema.validation", Boolean, Some("false"), Any, &[], Effective,
+        "Whether the broker refuses a record whose key has no schema id of the subject TOPIC-key."),
+    inheriting("confluent.value.schema.validation", Boolean, Some("false"), Any, &[], Effective,
+        "Whether the broker refuses a record whose value has no schema id of the subject \
+         TOPIC-value."),
 ];

@@ -382,8 +382,8 @@ mod tests {
             asked(4, 2, "orders", keys, |result| {
                 let names: Vec<_> = result.configs.iter().map(|row| row.name).collect();
                 assert!(names.is_sorted());
-                // Kafka 4.3 has 33 topic settings; Millstream adds two, and four of Kafka 4.4.
-                assert_eq!(names.len(), 39);
+                // Kafka 4.3 has 33 topic settings; Millstream adds four, and four of Kafka 4.4.
+                assert_eq!(names.len(), 41);
                 assert!(names.contains(&"ack.durability"));
                 let row = result.configs.iter().find(|row| row.name == "retention.ms").unwrap();
                 assert_eq!((row.value, row.config_source), (Some("1000"), 1));

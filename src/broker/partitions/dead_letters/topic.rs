@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use crate::config::{BrokerSettings, dead_letter_topic};
-use crate::controller::NewTopic;
 use crate::controller::setting_authors::group_settings;
+use crate::controller::{NewTopic, schemas_topic};
 use crate::coordinator::share::ShareKey;
 use crate::metadata::{DEAD_LETTERS_LEVEL, Image, SHARE_VERSION, resource_type};
 use crate::partitions::Topics;
@@ -73,7 +73,15 @@ impl LetterRoute {
                 rules.prefix
             ));
         }
+        if schemas_topic::is_guarded(image, broker, name) {
+            return refused("the topic holds the schema registry".to_owned());
+        }
         let entry = match topics.by_name(name) {
+            Some(entry) if entry.subjects.is_some() => {
+                return refused(
+                    "the topic validates schema ids, which letters may lack".to_owned(),
+                );
+            }
             Some(entry) if entry.settings.takes_dead_letters => entry,
             Some(_) => return refused(format!("the topic does not have {CONSENT}=true")),
             None if rules.automatic => return Self::Create(new_topic(name)),

@@ -3,7 +3,7 @@
 
 use super::Balancing;
 use crate::balance::{Affinity, ShardVotes};
-use crate::gate::{Party, Session};
+use crate::gate::Session;
 use crate::partitions::delivery::SessionOwner;
 use crate::partitions::{
     FetchSession, FetchSessions, FollowerSession, PartitionService, ShardView,
@@ -139,8 +139,8 @@ impl HandoverHost<'_> {
             let is_kept = sessions.adopt(affinity.fetch_session, session);
             affinity.has_lost_session = !is_kept && affinity.home() != view.shard;
         }
-        let is_limited = session.party != Party::ControllerClient
-            && !view.is_kept_for_brokers(&session.listener);
+        let is_limited =
+            session.counts_for_limits() && !view.is_kept_for_brokers(&session.listener);
         connections.open(connection, session, affinity, now.instant);
         let open = connections.get_mut(connection).expect("just opened");
         (open.is_counted, open.is_confirmed) = (state.is_counted, state.is_counted);

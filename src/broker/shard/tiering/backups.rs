@@ -1,15 +1,22 @@
-//! Gathers the metadata and the committed offsets that a shard backs up.
+//! Gathers the metadata, the committed offsets and the schemas that a shard backs up.
 
+use super::schema_copy::{SCHEMAS_BACKUP_DISK, SchemaCopy, SchemaPieceRead, SchemaTenure};
 use super::{Recipient, TieringHost};
 use crate::config::{asks_for_tiering, broker_setting};
 use crate::coordinator::group::Groups;
+use crate::io::{DiskQueue, DiskResult};
 use crate::metadata::{
-    FEATURES, Image, JournalEntry, LogIndex, MetadataRecord, Topic, resource_type,
+    FEATURES, Image, JournalEntry, LogIndex, MetadataRecord, SCHEMAS_TOPIC, Topic, resource_type,
 };
-use crate::partitions::Topics;
-use crate::tier::{BackedUpOffsets, BackupRound, BucketResult, ClusterBackup, RestoreFence};
+use crate::partition::Partition;
+use crate::partitions::{Answer, Ask, Topics};
+use crate::store::Owner;
+use crate::tier::{
+    BackedUpOffsets, BackupRound, BucketResult, ClusterBackup, RestoreFence, SchemaBackupStep,
+    SchemaBackupWriter, SchemaLeadership, SchemaLogFacts,
+};
 use crate::trace::Event;
-use crate::types::Uuid;
+use crate::types::{ShardId, TopicPartition, Uuid};
 
 impl TieringHost<'_> {
     pub(super) fn run_backup(&mut self) {
@@ -19,6 +26,7 @@ impl TieringHost<'_> {
         }
         let round = self.backup_round();
         self.tiering.backup_clock.round_begun(&round, self.now.instant);
+        self.begin_schemas();
         if !self.is_owner() {
             let writer = self.tiering.backup.as_mut().expect("it is due");
             writer.begin(BackupRound::default(), self.now, self.settings.interval);
@@ -66,7 +74,117 @@ impl TieringHost<'_> {
         });
         let loaded = self.coordinators.loaded();
         let offsets = loaded.map(|(id, it)| (id, BackedUpOffsets::encode_all(offsets_of(it))));
-        BackupRound { has_heartbeat, metadata, offsets: offsets.collect() }
+        let has_registry = self.view.shard == ShardId::FIRST
+            && self.view.settings.operation.registry_address.is_some();
+        BackupRound { has_heartbeat, metadata, has_registry, offsets: offsets.collect() }
+    }
+
+    /// `None` unless this shard leads `_schemas`, and has to back it up.
+    fn led_schemas(&self) -> Option<(SchemaTenure, &Partition)> {
+        let topic = self.view.image.topic_named(SCHEMAS_TOPIC)?;
+        let (id, _) = topic.states().next()?;
+        let partition = self.service.partition(self.service.store().slot(id)?);
+        let (incarnation, epoch) = (self.tiering.ownership.incarnation(), partition.leader_epoch);
+        let leadership = SchemaLeadership { topic: topic.id, incarnation, epoch };
+        let is_wanted = self.tiering.has_backups && !asks_for_tiering(&topic.settings);
+        (is_wanted && partition.is_leader())
+            .then_some(((leadership, partition.generation), partition))
+    }
+
+    fn may_back_up_schemas(&self, tenure: SchemaTenure) -> bool {
+        let trust = &self.tiering.trust;
+        self.led_schemas().is_some_and(|(led, it)| led == tenure && !it.replica.is_catching_up())
+            && self.is_current()
+            && self.may_change_bucket()
+            && !(trust.is_behind() || self.tiering.doubts_prefix())
+    }
+
+    fn begin_schemas(&mut self) {
+        let led = self.led_schemas().map(|(tenure, partition)| {
+            let facts = SchemaLogFacts {
+                now: self.now.timestamp,
+                next_producer_id: self.view.image.next_producer_id,
+                start: partition.log_start(),
+                first_dirty: partition.first_dirty_offset,
+                last_stable: partition.last_stable().offset,
+                end: partition.end().offset,
+            };
+            (tenure, facts)
+        });
+        self.tiering.backup_clock.schemas_begun(led.is_some(), self.now.instant);
+        if self.tiering.schema_copy.as_ref().is_some_and(|it| it.is_running) {
+            return;
+        }
+        self.tiering.schema_copy.take_if(|it| led.is_none_or(|(tenure, _)| tenure != it.tenure));
+        let Some((tenure, facts)) = led.filter(|it| self.may_back_up_schemas(it.0)) else { return };
+        let keys = self.keys();
+        let copy = self.tiering.schema_copy.get_or_insert_with(|| {
+            let writer = SchemaBackupWriter::new(keys, tenure.0, self.prng.fork());
+            let read = SchemaPieceRead::default();
+            Box::new(SchemaCopy { tenure, writer, is_running: false, read })
+        });
+        let step = copy.writer.begin(facts);
+        self.take_schema_step(step);
+    }
+
+    fn schema_copy(&mut self) -> &mut SchemaCopy {
+        self.tiering.schema_copy.as_mut().expect("a round has begun")
+    }
+
+    fn take_schema_step(&mut self, step: SchemaBackupStep) {
+        let copy = self.schema_copy();
+        (copy.is_running, copy.read) = Default::default();
+        let (tenure, notice) = (copy.tenure, copy.writer.take_notice());
+        notice.into_iter().for_each(|it| self.effects.log(Event::BucketProblem(it)));
+        match step {
+            _ if !self.may_back_up_schemas(tenure) => {}
+            SchemaBackupStep::Ask(op) => {
+                self.schema_copy().is_running = true;
+                self.ask_bucket(Recipient::Schemas, op);
+            }
+            SchemaBackupStep::Read { offset, bytes_max } => {
+                self.schema_copy().is_running = true;
+                let id = TopicPartition { topic: tenure.0.topic, ..TopicPartition::default() };
+                let read = Ask::own_read(offset, bytes_max, true, true);
+                self.ask_log(Recipient::Schemas, |partitions, to| partitions.serve(id, read, to));
+            }
+            SchemaBackupStep::Done => self.tiering.backup_clock.schemas_completed(self.now.instant),
+            SchemaBackupStep::Failed(cause) => {
+                let problem = format!("cannot back up {SCHEMAS_TOPIC}: {cause}");
+                self.effects.log(Event::BucketProblem(problem));
+            }
+        }
+    }
+
+    pub(super) fn schema_bucket_answered(&mut self, result: BucketResult) {
+        let step = self.schema_copy().writer.completed(result);
+        self.take_schema_step(step);
+    }
+
+    pub(super) fn schema_log_answered(&mut self, answer: Answer) {
+        let Answer::Read(Ok(read)) = answer else {
+            let cause = format!("its log cannot be read: {answer:?}");
+            return self.take_schema_step(SchemaBackupStep::Failed(cause));
+        };
+        self.schema_copy().read = SchemaPieceRead::of(read);
+        self.gather_schemas();
+    }
+
+    pub(in crate::shard) fn schema_file_read(&mut self, result: DiskResult) {
+        match self.schema_copy().read.file_read(result) {
+            Ok(()) => self.gather_schemas(),
+            Err(cause) => self.take_schema_step(SchemaBackupStep::Failed(cause)),
+        }
+    }
+
+    fn gather_schemas(&mut self) {
+        let SchemaCopy { writer, read, .. } = self.schema_copy();
+        if let Some(op) = read.advance() {
+            let owner = Owner::Outside(SCHEMAS_BACKUP_DISK).encode();
+            return DiskQueue::new(owner, &mut self.effects.disk_requests).push(0, op);
+        }
+        let step = writer.log_read(&read.bytes, &read.aborted);
+        self.take_schema_step(step);
     }
 }
 

@@ -48,7 +48,7 @@ impl TieringHost<'_> {
     }
 
     /// Whether this shard's offsets and logs are known to be the cluster's current ones.
-    fn is_current(&self) -> bool {
+    pub(super) fn is_current(&self) -> bool {
         let trust = &self.tiering.trust;
         self.view.is_running()
             && self.service.store().has_session(self.now.instant)

@@ -11,6 +11,7 @@ mod questions;
 mod read_queue;
 mod reading;
 mod restarts;
+mod schema_copy;
 mod trust;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -22,6 +23,8 @@ use self::ownership::Ownership;
 use self::questions::TierQuestion;
 use self::read_queue::ReadQueue;
 use self::restarts::{PendingRestart, Unanswered};
+pub(super) use self::schema_copy::SCHEMAS_BACKUP_DISK;
+use self::schema_copy::SchemaCopy;
 use self::trust::BucketTrust;
 use super::coordinators::Coordinators;
 use super::images::partitions_of;
@@ -62,6 +65,7 @@ enum Recipient {
     Marker,
     Purge,
     Backup,
+    Schemas,
     History,
     Fence,
     OwnerWatch,
@@ -89,6 +93,8 @@ pub(super) struct Tiering {
     purge: Option<TopicPurge>,
     backup: Option<BackupWriter>,
     history: Option<HistoryWriter>,
+    /// Only the shard that leads `_schemas` has one.
+    schema_copy: Option<Box<SchemaCopy>>,
     /// The backup of the image at this position.
     encoded_metadata: Option<(LogIndex, Vec<u8>)>,
     /// Set once a round of backups has seen a tiered topic.
@@ -299,6 +305,7 @@ impl TieringHost<'_> {
                 self.run_reader();
             }
             Recipient::Backup => self.backup_answered(result),
+            Recipient::Schemas => self.schema_bucket_answered(result),
             Recipient::History => self.history_answered(result),
             Recipient::Fence => self.fence_answered(result),
             Recipient::OwnerWatch => self.watch_answered(result),
@@ -319,6 +326,7 @@ impl TieringHost<'_> {
         match self.tiering.recipients.remove(&token).expect("the log was asked") {
             Recipient::Leader { id, serial, .. } => self.aborted_found(id, serial, answer),
             Recipient::Question(key) => self.locally_answered(key, answer),
+            Recipient::Schemas => self.schema_log_answered(answer),
             Recipient::Marker => {}
             other => unreachable!("{other:?} does not ask the log"),
         }

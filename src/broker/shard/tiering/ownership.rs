@@ -67,6 +67,11 @@ impl Ownership {
         self.watch.as_ref().and_then(OwnerWatch::doubt) == Some(&OwnerDoubt::Replaced)
     }
 
+    /// 0 while a broker of format 10 keeps the cluster from having a stamp.
+    pub(super) fn incarnation(&self) -> u64 {
+        self.stamps.map_or(0, |it| it.current.incarnation())
+    }
+
     /// Whether the cluster has ever owned a prefix.
     pub(super) fn has_claimed(&self) -> bool {
         self.stamps.is_some_and(|it| it.previous.is_some())

@@ -9,7 +9,7 @@ use crate::cli::output::Progress;
 use crate::cli::{CliError, stalls, units};
 use crate::client::configs::{self, in_sync_minimums};
 use crate::client::{ClientError, Cluster, TopicInfo, grouped};
-use crate::config::{OBJECTIVES, asks_for_tiering};
+use crate::config::{OBJECTIVES, SCHEMA_VALIDATION, asks_for_tiering};
 use crate::insight::doctor::some_of;
 use crate::metadata::{METADATA_VERSION, metadata_level};
 use crate::migration::{Objections, Obstacle, ObstacleKind, features_beyond_millstream};
@@ -118,12 +118,14 @@ fn durability(cluster: &mut Cluster, topics: &[TopicInfo]) -> Result<Vec<Obstacl
             format!("Kafka will acknowledge the only copy of {names} before it is on disk");
         (problem, "add replicas, or set flush.messages=1".to_owned())
     });
-    let objectives = configs::topic_settings(cluster, topics, OBJECTIVES)?;
-    let objectives = objectives.iter().filter(|(_, (_, is_own))| *is_own);
-    let objectives =
-        named(objectives.map(|(name, _)| &**name)).map(|names| dropped(OBJECTIVES, &names));
+    let mut others = Vec::new();
+    for setting in [OBJECTIVES].into_iter().chain(SCHEMA_VALIDATION) {
+        let values = configs::topic_settings(cluster, topics, setting)?;
+        let set = values.iter().filter(|(_, (_, is_own))| *is_own).map(|(name, _)| &**name);
+        others.extend(named(set).map(|names| dropped(setting, &names)));
+    }
     let warning = |(problem, cure)| Obstacle::new(ObstacleKind::Setting, problem, cure);
-    Ok(own.into_iter().chain(objectives).chain(exposed).map(warning).collect())
+    Ok(own.into_iter().chain(others).chain(exposed).map(warning).collect())
 }
 
 fn subject(fleet: &Fleet) -> String {

@@ -3,7 +3,7 @@
 import { call, reason } from "../api.js";
 import { button, fill, html, refusal, sentence } from "../dom.js";
 import { csv, isTruncated, jsonLines, save } from "../export.js";
-import { bytes, count, hexDump, indented, time } from "../format.js";
+import { bytes, count, hexDump, indented, schemaType, time } from "../format.js";
 import { change, field, form, numberOrNull, offered } from "../forms.js";
 import { address, options, setOptions } from "../location.js";
 
@@ -29,7 +29,9 @@ const oneLine = (value) => (value ? (value.text ?? `0x${value.hex}`).slice(0, 30
 function entry(label, value) {
   const text = !value ? "null" : value.text == null ? hexDump(value.hex ?? "") : indented(value.text);
   const cut = value?.is_cut && html("p", { class: "note" }, `This is the beginning of ${bytes(value.size)}.`);
-  return [html("dt", {}, label), html("dd", {}, html("pre", { class: !value && "faint" }, text), cut)];
+  const schema = value?.schema && html("small", {}, `${schemaType(value.schema.type)}, schema ${value.schema.id}`);
+  const problem = value?.error && html("output", { class: "warning" }, `Not decoded: ${value.error}`);
+  return [html("dt", {}, label, schema), html("dd", {}, problem, html("pre", { class: !value && "faint" }, text), cut)];
 }
 
 /**
@@ -38,7 +40,7 @@ function entry(label, value) {
  */
 function row({ partition, offset, timestamp, key, value, headers, header_count: headerCount }) {
   const faint = [time(timestamp, true), `${partition} @ ${offset}`].map((text) => html("span", { class: "faint" }, text));
-  const contents = [key, value].map((it) => html("span", { class: !it && "faint" }, oneLine(it)));
+  const contents = [key, value].map((it) => html("span", { class: !it && "faint" }, it?.error && html("span", { class: "badge warning" }, "not decoded"), oneLine(it)));
   const element = html("details", { class: "record" }, html("summary", {}, ...faint, ...contents));
   const open = () => {
     const named = headers.flatMap(([name, content]) => entry(`header ${oneLine(name)}`, content));
@@ -55,20 +57,21 @@ function row({ partition, offset, timestamp, key, value, headers, header_count: 
  * @returns {HTMLElement}
  */
 function results(topic) {
-  const { partition = "", from = "", key, header, text, follow, committed } = Object.fromEntries(options());
+  const { partition = "", from = "", key, header, text, follow, committed, raw } = Object.fromEntries(options());
   const search = {
     topic, partition: numberOrNull(partition), from: follow || from.trim() === "newest" ? "" : from.trim(), key, header, text,
-    follows: Boolean(follow), reads_committed: Boolean(committed),
+    follows: Boolean(follow), reads_committed: Boolean(committed), is_raw: Boolean(raw),
   };
   const [list, progress] = [html("div", { class: "records" }), html("p", { class: "note", role: "status" }, "Reading…")];
   const sums = { read: 0, skipped: 0, cursor: {} };
+  const undecoded = { count: 0, first: "" };
   /** In the order of the list. @type {ShownRecord[]} */
   let shown = [];
   const warning = html("output", { class: "warning" });
   const exporter = (/** @type {string} */ label, /** @type {string} */ suffix, /** @type {typeof csv} */ write) => button(label, () => {
     save(`${topic}.${suffix}`, write(topic, shown));
     const cut = shown.filter(isTruncated).length;
-    fill(warning, ...sentence(cut ? `The file marks ${count(cut)} of its records as truncated. \`millstream consume --json\` writes them whole.` : ""));
+    fill(warning, ...sentence(cut ? `The file marks ${count(cut)} of its records as truncated. \`millstream consume --format json\` writes them whole.` : ""));
   });
   const exporters = html("div", { class: "bar", hidden: true }, exporter("Export JSON lines", "jsonl", jsonLines), exporter("Export CSV", "csv", csv));
   const read = async () => {
@@ -85,6 +88,8 @@ function results(topic) {
       const newest = `These are the newest among the last ${count(page.window)} of each partition; set From to go further back`;
       const end = follow ? "Following" : page.left ? `${count(page.left)} later offsets are left` : search.from ? "This is the end" : newest;
       const skipped = sums.skipped ? `, ${count(sums.skipped)} skipped to keep up` : "";
+      Object.assign(undecoded, { count: undecoded.count + page.undecoded[0], first: undecoded.first || page.undecoded[1] });
+      if (undecoded.count) page.notes.push(`The filter hides ${count(undecoded.count)} that could not be decoded, such as ${undecoded.first}`);
       fill(progress, [`${count(list.children.length)} shown, ${count(sums.read)} read${skipped}`, end, ...page.notes].join(". "), ".");
       const isDone = Boolean(follow) || !page.left;
       if (isDone && document.activeElement === more) list.querySelector(".record:last-child")?.querySelector("summary")?.focus();
@@ -152,6 +157,8 @@ export function records(viewer, name) {
     html("option", { value, selected: value === (options().get("committed") ?? "") }, label),
   );
   fields.push(html("label", {}, "Transactions", html("select", { name: "committed" }, ...choices)));
+  const forms = [html("option", { value: "" }, "decoded"), html("option", { value: "1", selected: options().has("raw") }, "as stored")];
+  if (viewer.has_registry) fields.push(html("label", {}, "Keys and values", html("select", { name: "raw" }, ...forms)));
   const search = form("Search", fields, async (values) => restart(values.from ? { ...values, follow: "" } : values));
   search.querySelector("output")?.before(follow);
   return { title, tools, widgets: [{ element: html("div", { class: "card" }, search), update() {} }, writer, { element: shown, update() {} }] };

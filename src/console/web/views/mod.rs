@@ -4,6 +4,7 @@ mod access;
 mod groups;
 mod health;
 mod latency;
+mod subjects;
 mod topic_groups;
 mod topics;
 
@@ -12,10 +13,12 @@ use serde::de::DeserializeOwned;
 use super::document::Document;
 use super::failure::ApiError;
 use super::query::UrlQuery;
-use super::viewer::{Rights, Viewer};
+use super::registry_link::ConsoleRegistry;
+use super::viewer::{Identity, Rights, Viewer};
 use crate::client::Cluster;
 use crate::client::configs::Resource;
 use crate::insight::figures::{self, NodeAnswers};
+use crate::registry::client::RegistryClient;
 use crate::runtime::FigureQuery;
 
 #[derive(Debug)]
@@ -33,6 +36,8 @@ enum ViewPart<'a> {
     TopicGroups(&'a str),
     Groups,
     Group(&'a str),
+    Subjects,
+    Subject(&'a str),
     Objectives,
     SlowRequests,
     Transactions,
@@ -74,6 +79,8 @@ fn parts<'a>(
         }
         "groups" => vec![("groups", Groups)],
         "group" => vec![("group", Group(query.required("name")?))],
+        "schemas" => vec![("schemas", Subjects)],
+        "subject" => vec![("subject", Subject(query.required("name")?))],
         "latency" => vec![
             ("objectives", Objectives),
             ("history", History(None, minutes)),
@@ -85,8 +92,24 @@ fn parts<'a>(
     })
 }
 
+/// The registry, or the reason why a viewer does not get it.
+type RegistryGrant = Result<RegistryClient, ApiError>;
+
+/// The registry does not see the viewer's credentials, so a broker checks that they are still valid.
+fn logged_in(cluster: &mut Cluster, viewer: &Viewer, registry: &RegistryGrant) -> RegistryGrant {
+    if viewer.identity != Identity::Node {
+        cluster.brokers()?;
+    }
+    registry.clone()
+}
+
 impl ViewPart<'_> {
-    fn make(&self, cluster: &mut Cluster, viewer: &Viewer) -> Result<Document, ApiError> {
+    fn make(
+        &self,
+        cluster: &mut Cluster,
+        viewer: &Viewer,
+        registry: &RegistryGrant,
+    ) -> Result<Document, ApiError> {
         match self {
             Self::Health { shows_settings } => {
                 health::document(cluster, &viewer.moves, *shows_settings)
@@ -100,6 +123,8 @@ impl ViewPart<'_> {
             Self::TopicGroups(name) => topic_groups::list(cluster, name),
             Self::Groups => groups::list(cluster),
             Self::Group(id) => groups::one(cluster, id),
+            Self::Subjects => subjects::list(&logged_in(cluster, viewer, registry)?),
+            Self::Subject(name) => subjects::one(&logged_in(cluster, viewer, registry)?, name),
             Self::Objectives => latency::objectives(cluster),
             Self::SlowRequests => latency::slow_requests(cluster),
             Self::Transactions => groups::transactions(cluster),
@@ -113,19 +138,28 @@ impl ViewPart<'_> {
 pub(super) fn answer(
     viewer: &Viewer,
     rights: Rights,
+    registry: &ConsoleRegistry,
     path: &str,
     query: &UrlQuery,
     viewers: u32,
 ) -> Result<String, ApiError> {
+    let registry = registry.client(rights.schemas);
+    if path == "schema" {
+        let client = viewer.ask(|cluster| logged_in(cluster, viewer, &registry))?;
+        return Ok(subjects::version(&client, query)?.to_string());
+    }
     let (parts, mut fields) = (parts(path, query, rights)?, Vec::new());
     viewer.follow_membership();
     for (name, part) in parts {
         let is_detail = matches!(part, ViewPart::Settings(_) | ViewPart::Users | ViewPart::Acls);
-        let outcome = match rights.details {
-            Err(reason) if is_detail => Err(ApiError::forbidden(reason)),
-            _ => {
-                viewer.document(format!("{part:?}"), viewers, &|cluster| part.make(cluster, viewer))
-            }
+        let is_of_registry = matches!(part, ViewPart::Subjects | ViewPart::Subject(_));
+        // Viewers without a login share their documents, but not their rights.
+        let outcome = match (rights.details, &registry) {
+            (Err(reason), _) if is_detail => Err(ApiError::forbidden(reason)),
+            (_, Err(error)) if is_of_registry => Err(error.clone()),
+            _ => viewer.document(format!("{part:?}"), viewers, &|cluster| {
+                part.make(cluster, viewer, &registry)
+            }),
         };
         let text = match outcome {
             Ok(document) => document.render(query),

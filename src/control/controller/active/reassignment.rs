@@ -4,10 +4,11 @@ use super::election::{PartitionRules, without};
 use super::{ActiveController, ControlError, in_sync_min_record};
 use crate::config::BrokerSettings;
 use crate::controller::placement::{INTERNAL_REPLICAS, check_assignment, internal_topics};
+use crate::controller::schemas_topic;
 use crate::controller::striping::Striping;
 use crate::metadata::{
-    IN_SYNC_MIN_SETTING, Image, PartitionState, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC,
-    resource_type,
+    IN_SYNC_MIN_SETTING, Image, PartitionState, SCHEMAS_TOPIC, SHARE_STATE_TOPIC,
+    TRANSACTIONS_TOPIC, resource_type,
 };
 use crate::trace::Event;
 use crate::types::{NodeId, TopicPartition};
@@ -100,7 +101,9 @@ impl ActiveController {
     /// Adds replicas to internal topics that have no configured replication factor, so that groups
     /// and transactions do not depend on the node that happened to start first.
     pub(super) fn grow_internal_topics(&mut self, settings: &BrokerSettings) {
-        for (name, _) in internal_topics(settings).into_iter().filter(|it| it.1.is_none()) {
+        let has_registry = schemas_topic::is_guarded(self.head.image(), settings, SCHEMAS_TOPIC);
+        let unset = internal_topics(settings).into_iter().filter(|it| it.1.is_none());
+        for name in unset.map(|it| it.0).chain(has_registry.then_some(SCHEMAS_TOPIC)) {
             let image = self.head.image();
             let Some(topic) = image.topic_named(name) else { continue };
             let rules = PartitionRules::new(image, topic, self.defaults);
@@ -117,6 +120,7 @@ impl ActiveController {
             let has_default_minimum = match name {
                 TRANSACTIONS_TOPIC => settings.transactions.in_sync_replicas_min.is_none(),
                 SHARE_STATE_TOPIC => settings.share_coordinator.in_sync_replicas_min.is_none(),
+                SCHEMAS_TOPIC => true,
                 _ => false,
             };
             let needs_two_in_sync = has_default_minimum

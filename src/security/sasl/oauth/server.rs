@@ -114,6 +114,10 @@ impl TokenValidator {
         })
     }
 
+    pub(in crate::sasl) fn verifies_signatures(&self) -> bool {
+        matches!(self.trust, TokenTrust::Signed { .. })
+    }
+
     /// Returns the principal and the end of a valid token.
     pub(in crate::sasl) fn validate(
         &self,
@@ -179,7 +183,7 @@ impl TokenValidator {
         let is_future = |time: Timestamp| time.get() > now + self.skew_ms;
         let expires = token.time("exp")?.ok_or("the token has no claim exp")?;
         let issued = token.time("iat")?;
-        let is_signed = matches!(self.trust, TokenTrust::Signed { .. });
+        let is_signed = self.verifies_signatures();
         if expires.get() <= now - self.skew_ms {
             Err(format!("the token expired {} s ago", now.saturating_sub(expires.get()) / 1000))
         } else if is_signed && issued.is_none() {
@@ -200,7 +204,7 @@ impl TokenValidator {
 pub(in crate::sasl) struct TokenFault {
     /// The error for the client, in JSON. It does not have the cause.
     reply: String,
-    cause: String,
+    pub(in crate::sasl) cause: String,
     user: Option<String>,
 }
 

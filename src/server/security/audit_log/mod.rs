@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use self::files::{AuditFiles, EventLine};
 use super::TARGET;
-use crate::audit::{AccessOutcome, AuditBatch, AuditEvent, AuditRoom};
+use crate::audit::{AccessOutcome, AuditBatch, AuditBuffer, AuditEvent, AuditRoom};
 use crate::clock;
 use crate::config::SecuritySettings;
 use crate::log::Limiter;
@@ -41,6 +41,8 @@ pub(crate) struct AuditCounts {
 struct AuditQueue {
     batches: Vec<(Timestamp, AuditBatch)>,
     room: AuditRoom,
+    /// The events of the HTTP ports.
+    recorded: AuditBuffer,
     /// Gets a message once `batches` are written.
     confirm: Option<SyncSender<()>>,
 }
@@ -105,6 +107,13 @@ impl AuditLog {
         let _ = wake.try_send(());
     }
 
+    /// Counts an event that no shard has seen. The thread collects it within a second.
+    pub(crate) fn record(&self, who: &Requester, event: AuditEvent) {
+        if self.wake.is_some() {
+            lock(&self.queue).recorded.record(clock::instant(), who, event);
+        }
+    }
+
     /// Waits briefly until the queued events are written.
     pub(crate) fn finish(&self) {
         let Some(wake) = &self.wake else { return };
@@ -131,12 +140,15 @@ struct AuditWriter {
 impl AuditWriter {
     fn run(mut self, woken: &Receiver<()>) {
         while woken.recv_timeout(PATIENCE) != Err(RecvTimeoutError::Disconnected) {
-            let AuditQueue { batches, confirm, .. } = std::mem::take(&mut *lock(&self.queue));
+            let AuditQueue { batches, confirm, mut recorded, .. } =
+                std::mem::take(&mut *lock(&self.queue));
             for (time, batch) in batches {
                 self.write(time, &batch);
             }
-            // Reports the drops that no batch has followed.
-            self.write(clock::now().timestamp, &AuditBatch::default());
+            let recorded = recorded.take();
+            self.counts.dropped.fetch_add(recorded.dropped, Ordering::Relaxed);
+            // Even an empty batch reports the drops that no other batch has followed.
+            self.write(clock::now().timestamp, &recorded);
             if let Some(confirm) = confirm {
                 let _ = confirm.send(());
             }

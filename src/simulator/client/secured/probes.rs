@@ -130,10 +130,15 @@ impl AccessProber {
         let partitions = [PartitionProduceData { index: 0, records: Some(Records::Bytes(&bytes)) }];
         let partition_data = Array::new(&partitions);
         let topics =
-            [TopicProduceData { name: self.written, topic_id: Uuid::ZERO, partition_data }];
+            [TopicProduceData { name: self.written, partition_data, ..Default::default() }];
         let topic_data = Array::new(&topics);
-        let request =
-            ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 300, topic_data };
+        let request = ProduceRequest {
+            transactional_id: None,
+            acks: -1,
+            timeout_ms: 300,
+            topic_data,
+            ..Default::default()
+        };
         round.send(NAMES_VERSION, &request);
     }
 

@@ -86,6 +86,7 @@ impl ProducerSession {
             acks: -1,
             timeout_ms: 30_000,
             topic_data: Array::new(&topics),
+            ..Default::default()
         };
         round.send(self.version + 7, &request);
     }

@@ -212,6 +212,27 @@ fn a_hung_disk_stops_no_other_and_refuses_waiting_appends_until_it_responds() {
 }
 
 #[test]
+fn the_condition_of_a_queued_append_is_checked_when_it_gets_room() {
+    let mut it = TwoDisks::new();
+    it.hung = Some(1);
+    (0..100).for_each(|sequence| _ = it.produce(1, sequence));
+    let (slot, now) = (it.slots[1], it.world.now);
+    let partition = it.world.store.partition(slot);
+    let (end, epoch) = (partition.end().offset.get(), partition.leader_epoch.get());
+    for (offset, epoch) in [(end, epoch), (100, epoch + 1), (100, epoch), (100, epoch)] {
+        let (mut header, body) = it.world.batch_of(9, 100, b"schema");
+        header.base_offset = crate::types::Offset::new(offset);
+        header.leader_epoch = crate::types::LeaderEpoch::new(epoch);
+        let reply = Reply::to_request(ShardId::FIRST, 0, 0);
+        let outcome = it.world.store.append_conditionally(slot, &header, &body, reply, now);
+        assert_eq!(outcome, Outcome::NoRoom);
+    }
+    it.hung = None;
+    let (appended, refused): (Vec<_>, Vec<_>) = it.answers().into_iter().partition(Result::is_ok);
+    assert_eq!((appended.len(), refused), (101, vec![Err(AppendError::LogEndMoved); 3]));
+}
+
+#[test]
 fn a_slow_disk_refuses_nothing() {
     let mut it = TwoDisks::new();
     it.hung = Some(1);

@@ -21,6 +21,8 @@ pub struct BackupRound {
     pub has_heartbeat: bool,
     /// Only that shard has it.
     pub metadata: Option<Vec<u8>>,
+    /// Set on the first shard of a broker that serves the schema registry.
+    pub has_registry: bool,
     /// By the partition of `__consumer_offsets`.
     pub offsets: Vec<(TopicPartition, Vec<u8>)>,
 }
@@ -57,6 +59,7 @@ pub struct BackupWriter {
     sent: BTreeMap<Option<TopicPartition>, (usize, u32)>,
     /// A topic whose records a new backup would hide.
     hidden_topic: Option<Uuid>,
+    has_noted_registry: bool,
     rounds: u32,
     due: Instant,
 }
@@ -69,6 +72,7 @@ impl BackupWriter {
             running: None,
             sent: BTreeMap::new(),
             hidden_topic: None,
+            has_noted_registry: false,
             rounds: 0,
             due,
         }
@@ -96,6 +100,9 @@ impl BackupWriter {
         self.hidden_topic.take_if(|_| round.metadata.is_none());
         let metadata = round.metadata.filter(|bytes| has_changed(None, bytes));
         self.tasks.extend(metadata.map(BackupTask::Find));
+        if round.has_registry && !core::mem::replace(&mut self.has_noted_registry, true) {
+            self.tasks.push(BackupTask::Put(self.keys.schema_ids_after(0), Vec::new()));
+        }
         if round.has_heartbeat {
             let heartbeat = Heartbeat { written_at: now.timestamp, interval };
             self.tasks.push(BackupTask::Put(self.keys.heartbeat(), heartbeat.encode()));
@@ -189,7 +196,7 @@ impl BackupWriter {
     }
 
     fn end_round(&mut self, cause: &str) -> String {
-        (self.tasks, self.sent) = Default::default();
+        (self.tasks, self.sent, self.has_noted_registry) = Default::default();
         format!("cannot back up the metadata and offsets: {cause}")
     }
 

@@ -45,6 +45,10 @@ impl OwnerStamp {
         Self { incarnation: self.token, counter: self.counter + 1, token: self.incarnation }
     }
 
+    pub fn incarnation(self) -> u64 {
+        self.incarnation
+    }
+
     pub fn has_incarnation_of(self, other: Self) -> bool {
         self.incarnation == other.incarnation
     }

@@ -554,6 +554,7 @@ pub(super) fn produce_request(
         acks,
         timeout_ms: REPLICATION_TIMEOUT_MS,
         topic_data: Array::new(&topics),
+        ..Default::default()
     };
     write_request(&mut frame, correlation, Some(super::CLIENT_ID), version, &request)
         .expect("names and batches are far below the limits");

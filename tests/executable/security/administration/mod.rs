@@ -1,7 +1,7 @@
 //! Authorization of administration, forwarding and the controller listener.
 
 mod alterations;
-mod cluster;
+pub mod cluster;
 mod denials;
 mod forwarding;
 mod listener;

@@ -261,6 +261,7 @@ fn own_settings_are_refused_while_a_broker_does_not_know_them() {
     bench.start_as(2, |it| _ = it.features.remove(MILLSTREAM_REPLICATION));
     let changes = [
         (resource_type::TOPIC, "t", "latency.objectives", "ack.p99<5ms"),
+        (resource_type::TOPIC, "t", "confluent.value.schema.validation", "true"),
         (resource_type::BROKER, "", "replica.balancing", "bytes"),
     ];
     for (kind, resource, name, value) in changes {
