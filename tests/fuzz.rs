@@ -7,6 +7,8 @@
 mod bucket;
 #[path = "../fuzz/src/cluster.rs"]
 mod cluster;
+#[path = "../fuzz/src/registry.rs"]
+mod registry;
 #[path = "../fuzz/src/security.rs"]
 mod security;
 #[path = "../fuzz/src/storage.rs"]
@@ -287,6 +289,7 @@ fn objects_in_the_bucket() {
         Manifest { end, segments: vec![bucket::SEGMENT], ..Manifest::default() }.encode(),
         ClusterBackup { cluster_id: "c".into(), entry: vec![1], shapes: vec![(3, 1)] }.encode(),
         RestoreFence::beyond(ProducerId::new(0)).encode(),
+        millstream::tier::SchemaIndex::default().encode(),
         millstream::tier::EndMarks::default().encode(),
         millstream::tier::OffsetsVersion(vec![(millstream::types::Uuid::ZERO, offsets.clone())])
             .encode(),
@@ -334,4 +337,25 @@ fn scram_messages() {
         b"v=c2lnbmF0dXJl",
     ];
     run_parser("scram", 1, &seeds, security::scram);
+}
+
+#[test]
+fn schemas_and_their_data() {
+    let mut seeds = Vec::new();
+    for (kind, name) in (0..).zip(["json", "protobuf", "avro"]) {
+        let folder = format!("{}/src/schemas/{name}/samples", env!("CARGO_MANIFEST_DIR"));
+        for entry in std::fs::read_dir(folder).expect("readable") {
+            let text = std::fs::read(entry.expect("readable").path()).expect("readable");
+            seeds.push([&[kind], &*text, b"\0\0\x08\x02", &[0; 64]].concat());
+        }
+    }
+    seeds.sort();
+    let thread = std::thread::Builder::new().stack_size(64 << 20);
+    let running = thread.spawn(|| run_share("schemas", 25, seeds, registry::schemas));
+    running.expect("a thread").join().expect("no finding");
+}
+
+#[test]
+fn requests_to_the_schema_registry() {
+    run_share("registry_requests", 25, Vec::new(), registry::requests);
 }
