@@ -16,7 +16,7 @@ AUTHORIZER = {
 }
 ALARM = r"(?i)warn.*(cannot connect to the node|cannot reach broker|login|certificate|TLS|denie|principal)"
 # Cases try wrong logins and forbidden requests, and a client that is rejected by mistake fails by itself.
-REJECTED_CLIENT = rf"(the login as|denied by the ACLs).*={re.escape(host(254))}\b"
+REJECTED_CLIENT = rf"(the login as|login at the registry port failed|denied by the ACLs).*={re.escape(host(254))}\b"
 
 
 @dataclasses.dataclass(frozen=True)

@@ -125,6 +125,7 @@ def start(cluster):
         node.settings |= {name: value for name, value in tls.items() if ".ssl." in name}
         node.settings |= {"admin.ssl.enable": "true", "console.changes.enable": str(node.id == 1).lower()}
     cluster[1].settings["console.administration.enable"] = "true"
+    cluster[1].settings["schema.registry.listen"] = "0.0.0.0:8081"
     cluster.start(*cluster.nodes.values())
     Traffic(cluster)
     users.create(cluster, cluster[1], "guest")
@@ -205,6 +206,23 @@ def check_export(cluster: Cluster, viewer: Viewer) -> None:
     viewer.visit("records?name=exported&text=%3D1", "3 shown")
     offsets = [json.loads(it)["offset"] for it in viewer.export("JSON lines").splitlines()]
     expect("the filtered export", offsets, [5, 4, 0])
+
+
+def check_schemas(cluster: Cluster, viewer: Viewer) -> None:
+    fields = [{"name": "price", "type": "int"}, {"name": "note", "type": "string", "default": SCRIPT}]
+    for count in (1, 2):
+        schema = json.dumps({"type": "record", "name": "Sale", "fields": fields[:count]})
+        cluster.run("schemas", "register", "sales-value", "-", "--type", "avro", stdin=schema)
+    admin.create(cluster, "sales", [[1, 2, 3]])
+    cluster.run("produce", "sales", "--schema-version", 1, stdin='{"price":4711}\n{"price":5}\n')
+    viewer.visit("schemas", "sales-value\tlive\tAvro\t2")
+    viewer.photograph("schemas")
+    viewer.page.get_by_role("link", name="sales-value").click()
+    viewer.sees("5 added", "0 removed", "<script>")
+    expect("elements from a schema", viewer.page.locator("main script, main img").count(), 0)
+    viewer.photograph("subject")
+    viewer.visit("records?name=sales&from=beginning&text=4711", "1 shown, 2 read")
+    expect("the decoded export", json.loads(viewer.export("JSON lines"))["value"], '{"price":4711}')
 
 
 def check_acls(cluster: Cluster, viewer: Viewer, guest: Viewer) -> None:
@@ -301,6 +319,7 @@ def console(cluster):
         check_changes(cluster, viewer)
         check_topic(cluster, viewer)
         check_export(cluster, viewer)
+        check_schemas(cluster, viewer)
         guest = Viewer(browser, cluster[1], "guest")
         check_guest(guest)
         check_acls(cluster, viewer, guest)
@@ -318,4 +337,4 @@ def console(cluster):
             cluster[3].thaw()
     # The viewers' refused requests come from the nodes' addresses, and would count as false alarms in the logs.
     cluster.protection = None
-    return f"{len(PAGES) + 1} pages"
+    return f"{len(PAGES) + 3} pages"

@@ -5,11 +5,13 @@ import re
 
 import admin
 import faults
+import registry
 import users
 import wire
 from cases import case
 from cases.failover import GROUP_SETTINGS, SHARE_SETTINGS, consume_through, transact_through_kills
 from cases.principals import share_credentials
+from cases.schema_races import refuse_changes_under
 from cases.share_moves import share_across
 from cases.replication import elect_uncleanly, expect_waiting_for
 from clients import Failed
@@ -95,7 +97,9 @@ def repair_from(cluster, node, kafka):
 def kafka_broker(cluster):
     """A Kafka broker under Millstream's controllers, which fail over; it starts from their snapshot."""
     cluster.has_internal_listener = True
-    cluster.found(SETTINGS | SHARED_SETTINGS | PATIENT | {"metadata.log.max.record.bytes.between.snapshots": 500})
+    snapshots = {"metadata.log.max.record.bytes.between.snapshots": 500}
+    registry.found(cluster, SETTINGS | SHARED_SETTINGS | PATIENT | snapshots)
+    cluster.wait("a registration", lambda: registry.register(cluster[1], "mixed", "first"))
     folder = cluster.controller().replica(METADATA_TOPIC, 0)
     cluster.wait("a snapshot", lambda: any(int(it.name[:20]) for it in folder.glob("*.checkpoint")))
     kafka = cluster.add(4, "broker", kind=KafkaNode)
@@ -105,6 +109,7 @@ def kafka_broker(cluster):
     topics = [admin.new_topic("forwarded", MIXED)]
     wire.checked(kafka.call("CreateTopics", 7, seconds=60, topics=topics))
     share_credentials(cluster, cluster[1], kafka)
+    refuse_changes_under(cluster, kafka)
     repair_from(cluster, cluster[1], kafka)
     traffic = Traffic(cluster, MIXED, load=SHARED)
     transact_across(cluster, [cluster.controller()])
