@@ -13,9 +13,10 @@ use std::time::{Duration, Instant};
 
 use millstream_tools::client::ClientError;
 
-use self::connection::NodeConnection;
+use self::connection::{LATEST, NodeConnection};
 use self::leader::{LeaderSession, LeaderTerm};
 use crate::metadata::SCHEMAS_TOPIC;
+use crate::protocol::ErrorCode;
 use crate::runtime::{Observer, SchemasWhereabouts};
 use crate::types::Uuid;
 
@@ -177,6 +178,24 @@ impl SchemaLog {
         }
         self.session = matches!(result, Ok(()) | Err(LogError::Conflict)).then_some(session);
         result.and(margin.map_or(Ok(()), |_| Err(LogError::Conflict)))
+    }
+
+    /// Asks the other in-sync replicas, one of which would be the successor, whether the leader is
+    /// still current. Its session does not show that if it is cut off together with the controller.
+    pub(crate) fn confirm_leader(observer: &Observer) -> Result<(), LogError> {
+        let cluster = Self::new(observer.clone()).whereabouts(Duration::ZERO)?;
+        let Some(state) = cluster.topic.as_ref().and_then(|it| it.partitions.first()) else {
+            return Ok(());
+        };
+        for node in state.in_sync_replicas.iter().filter(|it| **it != state.leader) {
+            let mut replica = NodeConnection::open(observer, &cluster, *node)?;
+            if let Err(error) = replica.list_offset(LATEST, state.leader_epoch.get())
+                && matches!(error.code(), None | Some(ErrorCode::FencedLeaderEpoch))
+            {
+                return Err(LogError::NoLeader(error.to_string()));
+            }
+        }
+        Ok(())
     }
 
     /// Waits up to `wait` for the topic.

@@ -33,6 +33,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The node nearest to the leader would win every race for the log end. So a node pauses after
 /// this many appends without a conflict.
 const STREAK_MAX: u32 = 64;
+/// Limit on the requests that have connections of their own to the replicas.
+const CONFIRMING_MAX: usize = 4;
 
 pub struct Registry {
     follower: Arc<LogFollower>,
@@ -41,6 +43,8 @@ pub struct Registry {
     /// Held from a decision until its records are in the catalog. It counts the streak of appends.
     writing: tokio::sync::Mutex<u32>,
     listing: Semaphore,
+    confirming: Semaphore,
+    observer: Observer,
 }
 
 impl core::fmt::Debug for Registry {
@@ -70,13 +74,15 @@ impl Registry {
         let parsers = Arc::new(ParserPool::new());
         let pool = Arc::clone(&parsers);
         let follower = LogFollower::start(&observer, move || pool.end_idle_workers())?;
-        let log = Mutex::new(SchemaLog::new(observer));
+        let log = Mutex::new(SchemaLog::new(observer.clone()));
         Ok(Arc::new(Self {
             follower,
             parsers,
             log,
             writing: tokio::sync::Mutex::new(0),
             listing: Semaphore::new(1),
+            confirming: Semaphore::new(CONFIRMING_MAX),
+            observer,
         }))
     }
 
@@ -194,6 +200,11 @@ impl RunningRequest<'_> {
                 return Ok(known);
             }
             self.await_current().await?;
+            // A deserializer gives up on an unknown id, so a deposed leader must not report one.
+            if freshness == Freshness::Any && self.decide().await.is_err() {
+                self.confirm_leader().await?;
+                self.await_current().await?;
+            }
         }
         // The first decision does most of the parsing, before the request delays other changes.
         let (decision, _) = self.decide().await?;
@@ -202,6 +213,19 @@ impl RunningRequest<'_> {
         }
         drop(decision);
         self.write().await
+    }
+
+    async fn confirm_leader(&self) -> Result<(), LogError> {
+        let turn = timeout(LEADER_PATIENCE, self.registry.confirming.acquire()).await;
+        let _turn =
+            turn.map_err(|_| LogError::NoLeader("its replicas do not answer".to_owned()))?;
+        loop {
+            let observer = self.registry.observer.clone();
+            match blocking(move || SchemaLog::confirm_leader(&observer)).await {
+                Err(_) if self.begun.elapsed() < LEADER_PATIENCE => sleep(CUT_OFF_PATIENCE).await,
+                result => return result,
+            }
+        }
     }
 
     async fn await_current(&self) -> Result<(), RestError> {

@@ -123,6 +123,15 @@ class Race:
         self.cluster.wait("answers of all nodes", all_agree)
 
 
+def lead_at_controller(cluster: Cluster) -> None:
+    """A controller that is cut off still renews its own broker's session for a while."""
+    first = cluster.controller()
+    order = [[it.id for it in (first, *cluster.others(first))]]
+    admin.reassign(cluster, registry.TOPIC, order)
+    admin.wait_assigned(cluster, registry.TOPIC, order)
+    admin.elect_preferred(cluster)
+
+
 def expect_no_denial(cluster: Cluster, race: Race, isolated: Node) -> None:
     """A node that cannot catch up must not say that a new schema does not exist."""
     path = cluster.wait("a registration", lambda: race.register(cluster.live()[0], "unseen", "unseen"))[1]
@@ -137,6 +146,8 @@ def schema_races(cluster: Cluster) -> str:
     race = Race(cluster)
     race.advance()
     for fault, hits_leader in ((faults.killed, True), (faults.cut_off, True), (faults.killed, False)):
+        if fault is faults.cut_off:
+            lead_at_controller(cluster)
         leader = cluster.leader(registry.TOPIC)
         victim = leader if hits_leader else cluster.others(leader)[0]
         with fault(cluster, victim):
