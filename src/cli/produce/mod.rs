@@ -84,7 +84,7 @@ pub(super) struct ProduceArgs {
 }
 
 impl ProduceArgs {
-    /// JSON is text, whatever editor has saved it.
+    /// Values to encode are JSON, so the input is read as text by default.
     fn read_as(&self) -> Option<ReadAs> {
         self.read_as.or(self.encoding.covers(RecordPart::Value).then_some(ReadAs::Text))
     }

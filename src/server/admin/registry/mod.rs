@@ -57,7 +57,7 @@ pub struct RegistryResponse {
     pub body: Vec<u8>,
 }
 
-/// The sender of a request, who has logged in if the port requires that. Any thread may use it.
+/// The client of a request, logged in if the port requires a login. Usable on any thread.
 #[derive(Clone)]
 pub struct RegistryCaller {
     who: Requester,
