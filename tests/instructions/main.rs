@@ -24,7 +24,7 @@ use clap::Parser;
 use millstream::acl::{AclEffect, AclOperation, AclPattern, AclResource};
 use millstream::protocol::Array;
 use millstream::protocol::messages::create_acls::{AclCreation, CreateAclsRequest};
-use millstream::record::{BatchOptions, SubjectIndex};
+use millstream::record::{BatchOptions, Header, SubjectIndex};
 use serde::{Deserialize, Serialize};
 use world::World;
 
@@ -36,8 +36,8 @@ const TOGETHER: usize = 8;
 const PERCENT_MAX: u64 = 3;
 /// This case has no baseline: it is compared with `produce` of the same run.
 const WITH_ACLS: &str = "produce-acls";
-/// These cases have no baseline either: the first is compared with the second.
-const WITH_SCHEMAS: [&str; 2] = ["batch-validated", "batch"];
+/// These cases have no baseline either: the first of a pair is compared with the second.
+const WITH_SCHEMAS: [[&str; 2]; 2] = [["batch-validated", "batch"], ["guids-validated", "guids"]];
 const SCHEMAS_PERCENT_MAX: u64 = 10;
 const KEPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/kept.json");
 
@@ -53,12 +53,14 @@ struct Kept {
     counts: Counts,
 }
 
-const CASES: [(&str, fn()); 6] = [
+const CASES: [(&str, fn()); 8] = [
     ("produce", produce),
     (WITH_ACLS, produce_with_acls),
     ("produce-together", produce_together),
-    (WITH_SCHEMAS[0], produce_validated),
-    (WITH_SCHEMAS[1], || produce_batches(World::new())),
+    (WITH_SCHEMAS[0][0], || produce_batches(validating(), &batch_with_ids())),
+    (WITH_SCHEMAS[0][1], || produce_batches(World::new(), &batch_with_ids())),
+    (WITH_SCHEMAS[1][0], || produce_batches(validating(), &batch_with_guids())),
+    (WITH_SCHEMAS[1][1], || produce_batches(World::new(), &batch_with_guids())),
     ("fetch", fetch),
 ];
 
@@ -131,21 +133,30 @@ fn produce_with_acls() {
 }
 
 /// A produce of 150 records of 100 bytes, which fill a producer's default batch of 16 KiB.
-fn produce_batches(mut world: World) {
+fn batch_with_ids() -> Vec<u8> {
     let value = [&[0, 0, 0, 0, 9][..], &[7; 95]].concat();
-    let produce = world::produce_values(BatchOptions::default(), &value, 150);
-    (0..WARM_UP).for_each(|_| world.request(&produce));
-    counted(&mut world, &[produce], REQUESTS);
+    world::produce_values(BatchOptions::default(), &value, 150)
+}
+
+/// Fewer records fill the batch if each has its schema's GUID in a header.
+fn batch_with_guids() -> Vec<u8> {
+    let header = Header { key: b"__value_schema_id", value: Some(&[1; 17]) };
+    world::produce_with_headers(BatchOptions::default(), &[7; 95], &[header], 116)
+}
+
+fn produce_batches(mut world: World, produce: &[u8]) {
+    (0..WARM_UP).for_each(|_| world.request(produce));
+    counted(&mut world, &[produce.to_vec()], REQUESTS);
     assert_eq!(world.shard().metrics().errors().count(), 0, "no produce is refused");
 }
 
-/// [`produce_batches`] with the validation of schema ids, beside 10,000 other subjects.
-fn produce_validated() {
-    let (mut subjects, versions) = (SubjectIndex::default(), [3, 9, 12].map(|id| (id, [0; 16])));
+/// A shard that validates schema ids, beside 10,000 other subjects.
+fn validating() -> World {
+    let (mut subjects, versions) = (SubjectIndex::default(), [3, 9, 12].map(|id| (id, [1; 16])));
     for topic in (0..10_000).map(|it| format!("on{it}")).chain([world::TOPIC.to_owned()]) {
         subjects.set(format!("{topic}-value").into(), &versions);
     }
-    produce_batches(World::validating(subjects));
+    World::validating(subjects)
 }
 
 /// Produces of 1 KiB, several of which share a commit.
@@ -237,16 +248,21 @@ fn compiler() -> Result<String> {
 fn check() -> Result<()> {
     let (kept, mut counts, compiler) = (kept()?, count()?, compiler()?);
     let with_acls = counts.remove(WITH_ACLS).ok_or("every case is counted")?;
-    let [Some(validated), Some(plain)] = WITH_SCHEMAS.map(|name| counts.remove(name)) else {
-        return Err("every case is counted".into());
-    };
+    let pairs = WITH_SCHEMAS.map(|pair| (pair[0], pair.map(|name| counts.remove(name))));
     let (text, grew) = compare(&kept.counts, &counts);
     print!("{text}");
     println!("{WITH_ACLS}: {with_acls}");
-    let percent = (validated as f64 / plain as f64 - 1.0) * 100.0;
-    println!("{}: {validated}, without validation {plain}, {percent:+.1} %", WITH_SCHEMAS[0]);
-    if validated * 100 > plain * (100 + SCHEMAS_PERCENT_MAX) {
-        return Err(format!("schema ids cost a produce more than {SCHEMAS_PERCENT_MAX} %").into());
+    for (name, pair) in pairs {
+        let [Some(validated), Some(plain)] = pair else {
+            return Err("every case is counted".into());
+        };
+        let percent = (validated as f64 / plain as f64 - 1.0) * 100.0;
+        println!("{name}: {validated}, without validation {plain}, {percent:+.1} %");
+        if validated * 100 > plain * (100 + SCHEMAS_PERCENT_MAX) {
+            return Err(
+                format!("schema ids cost a produce more than {SCHEMAS_PERCENT_MAX} %").into()
+            );
+        }
     }
     if with_acls * 100 > counts["produce"] * (100 + PERCENT_MAX) {
         return Err(format!("ACLs cost a produce more than {PERCENT_MAX} %").into());
@@ -282,7 +298,9 @@ fn compare(kept: &Counts, counts: &Counts) -> (String, bool) {
 /// Stores the current counts as the baseline.
 fn renew() -> Result<()> {
     let mut kept = Kept { compiler: compiler()?, counts: count()? };
-    kept.counts.retain(|name, _| name != WITH_ACLS && !WITH_SCHEMAS.contains(&name.as_str()));
+    kept.counts.retain(|name, _| {
+        name != WITH_ACLS && !WITH_SCHEMAS.as_flattened().contains(&name.as_str())
+    });
     let text = serde_json::to_string_pretty(&kept)? + "\n";
     print!("{text}");
     Ok(fs::write(Path::new(KEPT), text)?)

@@ -24,7 +24,7 @@ use millstream::protocol::{
     Array, Message as _, Records, Request, Writer, messages, write_request,
 };
 use millstream::quota::Limits;
-use millstream::record::{BatchBuilder, BatchOptions, NewRecord, SubjectIndex};
+use millstream::record::{BatchBuilder, BatchOptions, Header, NewRecord, SubjectIndex};
 use millstream::request::Identity;
 use millstream::shard::{Effect, Input, Shard, ShardConfig};
 use millstream::store::StoreConfig;
@@ -649,8 +649,17 @@ pub fn produce() -> Vec<u8> {
 
 /// A Produce request with `count` equal records and `acks=all`.
 pub fn produce_values(options: BatchOptions, value: &[u8], count: usize) -> Vec<u8> {
+    produce_with_headers(options, value, &[], count)
+}
+
+pub fn produce_with_headers(
+    options: BatchOptions,
+    value: &[u8],
+    headers: &[Header<'_>],
+    count: usize,
+) -> Vec<u8> {
     let mut builder = BatchBuilder::new(options);
-    let record = NewRecord { timestamp: START, key: None, value: Some(value), headers: &[] };
+    let record = NewRecord { timestamp: START, key: None, value: Some(value), headers };
     (0..count).for_each(|_| builder.append(&record).expect("a small batch"));
     let mut bytes = Vec::new();
     builder.finish(&mut bytes).expect("a small batch");
