@@ -58,6 +58,23 @@ fn hostile_schemas_are_refused_and_open_nothing() {
     assert_eq!(registry.register("s", "\"int\""), 1);
 }
 
+#[test]
+fn a_schema_that_exhausts_its_parser_costs_only_its_own_request() {
+    let (_node, registry) = Registry::start(&[]);
+    // The parser's time is the product of the option's values and the fields of the oneof.
+    let fields = String::from_iter((1..1_000).map(|it| format!("int32 f{it}={it};")));
+    let schema = format!(
+        "syntax='proto3'; import 'google/protobuf/descriptor.proto'; \
+         message O {{ oneof o {{ {fields} }} }} message L {{ repeated O o=1; }} \
+         extend google.protobuf.FileOptions {{ L l=5000; }} option (l)={{ {} }};",
+        "o{f999:1}".repeat(105_000)
+    );
+    let body = json!({ "schemaType": "PROTOBUF", "schema": schema });
+    let (status, error) = registry.call("POST /subjects/s/versions", &body);
+    assert!(status == 422 && error.to_string().contains("it takes more than"), "{error}");
+    assert_eq!(registry.register("s", "\"int\""), 1);
+}
+
 fn workers_of(node: &Node) -> Vec<i32> {
     let parent = format!("\nPPid:\t{}\n", node.pid());
     let pids = std::fs::read_dir("/proc")

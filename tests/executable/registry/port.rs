@@ -283,6 +283,24 @@ fn cached_logins_end_with_their_passwords_and_tokens() {
 }
 
 #[test]
+fn with_a_key_set_only_valid_signed_tokens_log_in() {
+    let (folder, text) = (Folder::temporary(), include_str!("../security/mechanisms/tokens.json"));
+    folder.write("keys", text);
+    let settings = format!(
+        "{USERS}\nsasl.oauthbearer.jwks.endpoint.url=file://{}/keys\n\
+         sasl.oauthbearer.expected.audience=kafka\nsasl.oauthbearer.expected.issuer=idp",
+        folder.path().display()
+    );
+    let (node, tokens) = (PortNode::start_in(folder, &settings), text.parse::<Value>().unwrap());
+    let header = |token: &Value| format!("authorization: Bearer {}", token.as_str().unwrap());
+    node.await_code(&header(&tokens["valid"]["RS256"]), 200);
+    for refused in tokens["invalid"].as_object().unwrap().values().map(header).chain([bearer(600)])
+    {
+        assert_eq!(node.connect().get(&refused), 40101, "{refused}");
+    }
+}
+
+#[test]
 fn each_change_needs_its_permission_and_is_audited() {
     let (node, ann) = (PortNode::start(&format!("{USERS}\n{AUTHORIZER}")), basic("ann:a:1"));
     node.await_code(&ann, 200);
