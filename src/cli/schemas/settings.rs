@@ -5,17 +5,9 @@ use clap::Args;
 use super::{RegistryReportArgs, subject_name, unknown_subject};
 use crate::cli::CliError;
 use crate::cli::json::Json;
+use crate::registry::api::LEVELS;
 use crate::registry::client::{RegistryClient, RestFailure};
 
-const LEVELS: [&str; 7] = [
-    "BACKWARD",
-    "BACKWARD_TRANSITIVE",
-    "FORWARD",
-    "FORWARD_TRANSITIVE",
-    "FULL",
-    "FULL_TRANSITIVE",
-    "NONE",
-];
 const MODES: [&str; 3] = ["READWRITE", "READONLY", "IMPORT"];
 
 #[derive(Debug, Args)]

@@ -11,7 +11,7 @@ use crate::catalog::{CatalogKey, to_json};
 const LEVEL: &str = "compatibilityLevel";
 /// The name of the same field in a PUT.
 const NEW_LEVEL: &str = "compatibility";
-const LEVELS: [&str; 7] = [
+pub const LEVELS: [&str; 7] = [
     "BACKWARD",
     "BACKWARD_TRANSITIVE",
     "FORWARD",
@@ -21,7 +21,7 @@ const LEVELS: [&str; 7] = [
     "NONE",
 ];
 /// The other fields that are stored. Only `normalize` has an effect.
-const CONFIG_FIELDS: [&str; 9] = [
+pub(crate) const CONFIG_FIELDS: [&str; 9] = [
     "normalize",
     "alias",
     "validateFields",

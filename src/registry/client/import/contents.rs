@@ -8,6 +8,7 @@ use super::super::{
     RegistryClient, RestFailure, RestReference, RestSchema, RestVersion, SchemaLabel, in_parallel,
     references,
 };
+use crate::api::CONFIG_FIELDS;
 use crate::schemas::ParsedSchema;
 
 /// A search of ids ends after this many unused ones in a row.
@@ -15,19 +16,6 @@ const ID_GAP_MAX: usize = 2000;
 const IDS_AT_ONCE: i32 = 64;
 const SEARCHED_ID_MAX: i32 = 1 << 20;
 const ABSENT_SUBJECT: &str = "millstream-import-absent-subject";
-/// The settings that Millstream's registry stores.
-const COPIED_SETTINGS: [&str; 10] = [
-    "compatibility",
-    "normalize",
-    "alias",
-    "validateFields",
-    "validateRules",
-    "compatibilityGroup",
-    "defaultMetadata",
-    "overrideMetadata",
-    "defaultRuleSet",
-    "overrideRuleSet",
-];
 
 #[derive(Debug)]
 pub(super) struct ListedVersion {
@@ -73,7 +61,10 @@ impl ScopeContents {
             }
         }
         let foreign_settings = Vec::from_iter(
-            config.keys().filter(|it| !COPIED_SETTINGS.contains(&it.as_str())).cloned(),
+            config
+                .keys()
+                .filter(|it| *it != "compatibility" && !CONFIG_FIELDS.contains(&it.as_str()))
+                .cloned(),
         );
         config.retain(|name, _| !foreign_settings.contains(name));
         Ok(Self { config, foreign_settings, mode, versions, withheld })
