@@ -11,7 +11,7 @@ pub use millstream_base::{
     acl, audit, config, formats, io, metrics, planted, quota, record, spread, trace,
 };
 pub use millstream_broker::{
-    balance, calls, connection, gate, node, partitions, peers, replication, request, shard,
+    balance, calls, connection, gate, mirror, node, partitions, peers, replication, request, shard,
 };
 pub use millstream_console::{insight, web};
 pub use millstream_control::{consensus, controller, coordinator, membership, metadata, secrets};

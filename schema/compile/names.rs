@@ -54,7 +54,7 @@ pub fn default_value(field: &Field) -> String {
         Kind::One(Type::F64) => "0.0",
         Kind::One(Type::Uuid) => "Uuid::ZERO",
         Kind::One(Type::String) => "\"\"",
-        Kind::One(Type::Bytes) => "&[]",
+        Kind::One(Type::Bytes) => "&[0_u8; 0][..]",
         Kind::One(Type::Records) => "Records::EMPTY",
         Kind::One(Type::Struct(name)) => &format!("{name}::default()"),
         Kind::One(_) => "0",

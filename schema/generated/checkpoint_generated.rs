@@ -1357,6 +1357,7 @@ impl<'a> Partition<'a> {
   pub const VT_TRUNCATION_SEQUENCE: ::flatbuffers::VOffsetT = 38;
   pub const VT_LOGGED_SEGMENT_BASE_OFFSET: ::flatbuffers::VOffsetT = 40;
   pub const VT_LOGGED_POSITION: ::flatbuffers::VOffsetT = 42;
+  pub const VT_RESETS: ::flatbuffers::VOffsetT = 44;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -1381,6 +1382,7 @@ impl<'a> Partition<'a> {
     builder.add_synced_position(args.synced_position);
     builder.add_segment_base_offset(args.segment_base_offset);
     builder.add_sequence(args.sequence);
+    if let Some(x) = args.resets { builder.add_resets(x); }
     if let Some(x) = args.ended { builder.add_ended(x); }
     if let Some(x) = args.aborted { builder.add_aborted(x); }
     if let Some(x) = args.producers { builder.add_producers(x); }
@@ -1532,6 +1534,13 @@ impl<'a> Partition<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Partition::VT_LOGGED_POSITION, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn resets(&self) -> Option<::flatbuffers::Vector<'a, i64>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, i64>>>(Partition::VT_RESETS, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Partition<'_> {
@@ -1560,6 +1569,7 @@ impl ::flatbuffers::Verifiable for Partition<'_> {
      .visit_field::<u64>("truncation_sequence", Self::VT_TRUNCATION_SEQUENCE, false)?
      .visit_field::<i64>("logged_segment_base_offset", Self::VT_LOGGED_SEGMENT_BASE_OFFSET, false)?
      .visit_field::<u64>("logged_position", Self::VT_LOGGED_POSITION, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, i64>>>("resets", Self::VT_RESETS, false)?
      .finish();
     Ok(())
   }
@@ -1585,6 +1595,7 @@ pub struct PartitionArgs<'a> {
     pub truncation_sequence: u64,
     pub logged_segment_base_offset: i64,
     pub logged_position: u64,
+    pub resets: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, i64>>>,
 }
 impl<'a> Default for PartitionArgs<'a> {
   #[inline]
@@ -1610,6 +1621,7 @@ impl<'a> Default for PartitionArgs<'a> {
       truncation_sequence: 0,
       logged_segment_base_offset: 0,
       logged_position: 0,
+      resets: None,
     }
   }
 }
@@ -1700,6 +1712,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PartitionBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u64>(Partition::VT_LOGGED_POSITION, logged_position, 0);
   }
   #[inline]
+  pub fn add_resets(&mut self, resets: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , i64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Partition::VT_RESETS, resets);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PartitionBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     PartitionBuilder {
@@ -1737,6 +1753,7 @@ impl ::core::fmt::Debug for Partition<'_> {
       ds.field("truncation_sequence", &self.truncation_sequence());
       ds.field("logged_segment_base_offset", &self.logged_segment_base_offset());
       ds.field("logged_position", &self.logged_position());
+      ds.field("resets", &self.resets());
       ds.finish()
   }
 }

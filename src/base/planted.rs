@@ -433,6 +433,26 @@ bugs! {
     ServeExpiredSession,
     /// Lets a re-authentication change the principal.
     ReauthenticateAsOther,
+    /// The reset that ends a copy leaves the source's producers in the partition.
+    MirrorKeepsProducers,
+    /// The source's producers return when the log is replayed across the reset.
+    MirrorResetNotReplayed,
+    /// A switch does not abort the source's open transactions.
+    MirrorLeavesTransactionsOpen,
+    /// Copied batches keep the leader epochs of the source.
+    MirrorKeepsSourceEpoch,
+    /// A mirrored partition accepts the batches of clients.
+    MirrorTakesWrites,
+    /// Continues a copy without checking that the source still has the same log.
+    MirrorSkipsChecks,
+    /// Continues a copy after the source has deleted records that were not copied.
+    MirrorSkipsGap,
+    /// Reports a partition's reset to the controller before it is committed.
+    MirrorReportsResetEarly,
+    /// Commits a group's offset of the source although the copy has not reached it.
+    MirrorOffsetBeyondEnd,
+    /// Ends the switch of a topic when the first of its partitions has reported its reset.
+    MirrorSwitchesAtFirstReset,
     /// Elects a replica that is not in sync although unclean elections are off.
     ControllerElectsOutOfSync,
     /// Leaves a fenced broker among the in-sync replicas.

@@ -72,6 +72,9 @@ pub enum Event {
     Cluster(String),
     /// A problem between nodes, with its remedy.
     ClusterProblem(String),
+    /// The text may quote a source.
+    MirrorProblem(String),
+    MirrorNews(String),
     /// A failure of tiered storage, or something unexpected in the bucket.
     BucketProblem(String),
     /// The broker disconnects a client for the reason in [`ClientFault`].

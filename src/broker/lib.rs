@@ -5,6 +5,7 @@ pub mod calls;
 pub mod connection;
 pub mod gate;
 mod handlers;
+pub mod mirror;
 pub mod node;
 pub mod partitions;
 pub mod peers;

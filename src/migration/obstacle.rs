@@ -11,6 +11,7 @@ pub enum ObstacleKind {
     Feature,
     Setting,
     TieredTopic,
+    Mirror,
     OldMessageFormat,
     /// A log directory is missing, belongs to another node, or has unexpected content.
     Directory,
@@ -37,6 +38,7 @@ impl ObstacleKind {
             Self::Feature => "feature",
             Self::Setting => "setting",
             Self::TieredTopic => "tiered_topic",
+            Self::Mirror => "mirror",
             Self::OldMessageFormat => "old_message_format",
             Self::Directory => "directory",
             Self::Damage => "damage",
@@ -64,8 +66,22 @@ impl Obstacle {
     }
 
     pub fn zookeeper(problem: String) -> Self {
-        let cure = "upgrade to Kafka 3.9, and migrate the cluster to KRaft with Kafka's own steps";
+        let cure = "upgrade to Kafka 3.9, and migrate the cluster to KRaft with Kafka's own steps; \
+                    or copy it to a new cluster: `millstream migrate plan --by mirror`";
         Self::new(ObstacleKind::ZooKeeper, problem, cure)
+    }
+
+    pub fn mirror(name: &str) -> Self {
+        Self::new(
+            ObstacleKind::Mirror,
+            format!(
+                "mirror {name} exists: Kafka would not copy, and would take writes to its topics"
+            ),
+            format!(
+                "while Millstream runs, switch its topics with `millstream mirror promote {name}`, \
+                 and run `millstream mirror delete {name}`"
+            ),
+        )
     }
 
     pub fn tiered_topic(topic: &str) -> Self {

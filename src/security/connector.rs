@@ -18,6 +18,9 @@ use crate::protocol::{ApiKey, ErrorCode, Message, Request, Writer, write_request
 use crate::sasl::{ClientLogin, SaslClient, shown};
 use crate::tls::{self, TlsClient, TlsServer};
 
+/// An option for settings that a client has written. The connector then takes no credential from this
+/// machine: no JAAS file, no key store that a JAAS entry names, and no Kerberos ticket.
+pub const ONLY_GIVEN: &str = "millstream.only.given.credentials";
 const CLIENT_ID: &str = "millstream";
 /// Limit on a response before the login is complete.
 const RESPONSE_BYTES_MAX: u32 = 1 << 20;

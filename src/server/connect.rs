@@ -14,6 +14,7 @@ use super::security::Security;
 use super::slots::OutgoingSlot;
 use super::socket::{Socket, Transport};
 use super::tls_stream::TlsStream;
+use crate::config::MirrorSource;
 use crate::peers::DialTarget;
 use crate::protocol::messages::api_versions::ApiVersionsRequest;
 use crate::protocol::{CallFailure, Writer, write_request};
@@ -24,6 +25,8 @@ const TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Timeout of the TLS handshake and the SASL login together.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(3);
+/// A source may be far away, and may limit the rate of its logins.
+const SOURCE_LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay of a failed login. The quorum would otherwise try again fifty times a second.
 const REJECTED_PAUSE: Duration = Duration::from_millis(250);
 
@@ -37,16 +40,25 @@ pub(super) enum Securing {
         connector: Arc<Connector>,
         host: String,
     },
+    /// The connector is loaded on the connecting thread, since that may read files.
+    Source {
+        security: Arc<Security>,
+        source: Arc<MirrorSource>,
+        host: String,
+    },
     Probe {
         has_tls: bool,
     },
 }
 
 impl Securing {
-    pub(super) fn of(target: DialTarget, security: &Security) -> Self {
+    pub(super) fn of(target: DialTarget, security: &Arc<Security>) -> Self {
         let (is_for_controllers, host) = match target {
             DialTarget::Plaintext => return Self::Nothing,
             DialTarget::Probe { has_tls } => return Self::Probe { has_tls },
+            DialTarget::Source { host, source } => {
+                return Self::Source { security: Arc::clone(security), source, host };
+            }
             DialTarget::Broker { host } => (false, host),
             DialTarget::Controller { host } => (true, host),
         };
@@ -103,7 +115,17 @@ pub(super) fn connect(
                 .map_or_else(|it| failure_of(&it), |()| CallFailure::NotAdmitted)
                 .into());
         }
-        Securing::Login { connector, host } => log_in(&mut stream, address, connector, host)?,
+        Securing::Login { connector, host } => {
+            log_in(&mut stream, (host, address), connector, ("the node", LOGIN_TIMEOUT))?
+        }
+        Securing::Source { security, source, host } => {
+            let peer = format!("the source of mirror {}", source.mirror);
+            let connector = security.source_connector(source).map_err(|error| {
+                let problem = Some(format!("cannot load the settings for {peer}: {error}"));
+                ConnectFailure { failure: CallFailure::NotAdmitted, problem }
+            })?;
+            log_in(&mut stream, (host, address), &connector, (&peer, SOURCE_LOGIN_TIMEOUT))?
+        }
     };
     stream.set_nonblocking(true).map_err(|error| failure_of(&error))?;
     Ok(OpenedSocket { socket: Socket::opened(stream.into(), transport, slot), session_lifetime })
@@ -115,13 +137,13 @@ pub(super) fn connect(
 /// The attempt is therefore repeated on a new `stream` before it is reported as a problem.
 fn log_in(
     stream: &mut TcpStream,
-    address: SocketAddr,
+    (host, address): (&str, SocketAddr),
     connector: &Connector,
-    host: &str,
+    (peer, timeout): (&str, Duration),
 ) -> Result<(Transport, Option<Duration>), ConnectFailure> {
     let mut pauses = [Duration::ZERO, REJECTED_PAUSE].into_iter();
     let (failure, error) = loop {
-        match connector.secure(stream, host, LOGIN_TIMEOUT) {
+        match connector.secure(stream, host, timeout) {
             Ok(secured) => {
                 let tls = secured.tls.map(|it| Transport::Tls(TlsStream::new(*it)));
                 return Ok((tls.unwrap_or(Transport::Plain), secured.session_lifetime));
@@ -138,7 +160,7 @@ fn log_in(
         }
         *stream = open(address).map_err(|error| failure_of(&error))?;
     };
-    let problem = format!("cannot connect to the node at {host}:{}: {error}", address.port());
+    let problem = format!("cannot connect to {peer} at {host}:{}: {error}", address.port());
     Err(ConnectFailure { failure, problem: Some(problem) })
 }
 

@@ -42,7 +42,9 @@ mod workers;
 mod zero_copy;
 
 use millstream_base::{acl, audit, config, io, metrics, record, trace};
-use millstream_broker::{balance, connection, partitions, peers, replication, request, shard};
+use millstream_broker::{
+    balance, connection, mirror, partitions, peers, replication, request, shard,
+};
 use millstream_control::{consensus, coordinator, metadata};
 use millstream_storage::{store, tier};
 use millstream_wire::{prng, protocol, types};
@@ -58,9 +60,10 @@ pub use claim::private_files::{create_directory, restrict_existing};
 pub use claim::{Claim, Opening, lock_exclusively};
 pub use driver::{Driver, DriverChoice, DriverKind, Drivers};
 pub use figures::{
-    ConnectedClient, Culprit, CulpritCount, DirectoryPath, FigureQuery, GroupFigures, GroupLag,
-    HistoryPoint, NodeHistory, ObjectiveFigures, ObjectiveStanding, ObjectiveWindow,
-    PartitionExtent, RebalanceCause, TopicFigures, TopicLoad,
+    ConnectedClient, CopyFigures, Culprit, CulpritCount, DirectoryPath, FigureQuery, GroupFigures,
+    GroupLag, HistoryPoint, MirrorFigures, MirrorTopicFigures, NodeHistory, NodeMirrors,
+    ObjectiveFigures, ObjectiveStanding, ObjectiveWindow, PartitionExtent, RebalanceCause,
+    SourceRetention, TopicFigures, TopicLoad, lost_offsets,
 };
 pub use file::{Closer, run_closer};
 pub use lag::{AskLeaders, RemoteLogs, RemoteQuestion};

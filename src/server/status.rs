@@ -48,6 +48,8 @@ pub struct Status {
     pub log_directories: Vec<DirectoryPath>,
     #[serde(default)]
     pub delayed: Vec<DelayedRequests>,
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub has_mirrors: bool,
 }
 
 /// The produce requests that took 10 ms or more because of one culprit.
@@ -336,6 +338,7 @@ impl Status {
                 })
                 .collect(),
             tiering: TieringStatus::of(reports),
+            has_mirrors: reports.iter().any(|it| it.shard.has_mirrors),
             slow_directories: slow_directories(reports),
             at_nanos: clock::instant().get(),
             cores: reports.iter().map(|report| CoreStatus::of(report)).collect(),

@@ -6,7 +6,7 @@ use std::fs;
 use millstream::config::{
     Allowed, Definition, Effect, Unalterable, Update, address_quotas, broker_settings,
     broker_throttles, check_alterable, client_metrics_settings, client_quotas, group_settings,
-    topic_settings,
+    mirror_settings, mirror_topic_settings, topic_settings,
 };
 
 const KAFKA_SETTINGS: &str = "tests/config/kafka-4.3.1/settings.tsv";
@@ -77,6 +77,12 @@ fn settings() -> String {
     let inherited =
         "A topic without a value of its own takes that of the broker setting in brackets.";
     text += &effective("Topic settings", inherited, topic_settings().collect());
+    let of_mirrors = "[`millstream mirror`](mirroring.md) sets these for all brokers at once.";
+    text += &effective("Mirror settings", of_mirrors, mirror_settings().collect());
+    text += "\n| setting of a mirror's topic | meaning |\n|---|---|\n";
+    for row in mirror_topic_settings() {
+        text += &format!("| `{}` | {} |\n", row.name, cell(row.documentation));
+    }
     text += &effective("Group settings", "", group_settings().iter().collect());
     text += &effective("Client metrics", "", client_metrics_settings().iter().collect());
     let quotas = client_quotas().iter().chain(address_quotas()).collect();

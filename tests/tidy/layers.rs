@@ -12,6 +12,7 @@ const LAYERS: &[&[&str]] = &[
     &["consensus", "metadata", "connection", "partition", "load", "verification"],
     &["store", "controller", "coordinator", "replication", "membership", "peers", "balance"],
     &["tier"],
+    &["mirror"],
     &["partitions"],
     &["calls"],
     &["request"],

@@ -9,6 +9,7 @@ use super::definition::{Definition, Effect, Kind, Update};
 use super::definitions;
 use super::group;
 use super::layers::Layers;
+use super::mirror::is_mirror_setting;
 use super::secrecy::{described_value, is_name};
 use super::topic;
 use super::value::Value;
@@ -137,7 +138,16 @@ pub fn describe_topic(
         known(definition, value, synonyms)
     };
     let all = definitions::topic_settings().filter(|definition| is_shown(definition, overrides));
-    all.filter(|definition| wanted(definition.name)).map(describe).collect()
+    let marks = overrides.iter().filter_map(|(name, value)| {
+        let definition = definitions::of_mirrored_topic(name)?;
+        let synonym =
+            Synonym { name: name.clone(), value: Some(value.clone()), source: Source::Topic };
+        let described = known(definition, Some(value.clone()), vec![synonym]);
+        // A request for a list gets all of its pieces.
+        (wanted(name) || wanted(definition.name))
+            .then(|| Described { name: name.clone(), ..described })
+    });
+    all.filter(|definition| wanted(definition.name)).map(describe).chain(marks).collect()
 }
 
 /// Describes the group settings whose names pass the `wanted` filter.
@@ -211,7 +221,7 @@ fn of_broker(layers: &Layers, name: &str) -> Described {
         Some(definition) => {
             let value = layers.given(name).map(|given| given.text.clone());
             let described = known(definition, value, synonyms);
-            Described { name: name.to_owned(), read_only: true, ..described }
+            Described { name: name.to_owned(), read_only: !is_mirror_setting(name), ..described }
         }
         None => Described {
             name: name.to_owned(),

@@ -14,6 +14,7 @@ mod group;
 mod iso_duration;
 mod layers;
 mod listener;
+mod mirror;
 mod nearest;
 mod objective;
 mod properties;
@@ -42,8 +43,8 @@ pub use client_metrics::ClientMetricsSettings;
 pub use definition::{Allowed, Definition, Effect, Inherited, Kind, Update};
 pub use definitions::{
     SASL_MECHANISMS, address_quotas, broker_setting, broker_settings, broker_throttles,
-    client_metrics_settings, client_quotas, group_setting, group_settings, topic_setting,
-    topic_settings, undeclared_broker_settings,
+    client_metrics_settings, client_quotas, group_setting, group_settings, mirror_settings,
+    mirror_topic_settings, topic_setting, topic_settings, undeclared_broker_settings,
 };
 pub use describe::{
     Described, MAINTENANCE, NO_EFFECT, Source, Synonym, VERSION, describe_broker,
@@ -55,6 +56,11 @@ pub use group::{
     dead_letter_topic,
 };
 pub use listener::{Endpoint, Listener, SecurityProtocol, parse_address};
+pub use mirror::{
+    MirrorSettings, MirrorSource, MirrorState, MirrorStop, StopCause, StoredMirror, TopicMirror,
+    WITHHELD_SECRET, can_be_mirrored, check_mirror, check_mirror_value, is_mirror_client_property,
+    is_mirror_name, is_mirror_setting, mirror_setting, split_mirror_setting, unrepeated_secret,
+};
 pub use nearest::nearest;
 pub use objective::{LatencyObjective, OBJECTIVES};
 pub use properties::{Properties, PropertiesError, Property};

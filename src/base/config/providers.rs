@@ -46,6 +46,24 @@ enum Provider {
     Directories { allowed: Vec<PathBuf> },
 }
 
+impl Provider {
+    fn has_allowlist(&self) -> bool {
+        match self {
+            Self::Environment { allowed } => allowed.is_some(),
+            Self::Files { allowed } | Self::Directories { allowed } => !allowed.is_empty(),
+        }
+    }
+}
+
+/// The text between the braces of each variable, as [`Providers::replace`] finds them.
+fn variables_in(mut text: &str) -> impl Iterator<Item = &str> {
+    core::iter::from_fn(move || {
+        let (variable, rest) = text.split_once("${")?.1.split_once('}')?;
+        text = rest;
+        Some(variable)
+    })
+}
+
 /// A parsed `${provider:path:key}` or `${provider:key}`.
 struct Variable<'a> {
     provider: &'a str,
@@ -104,6 +122,47 @@ impl<'a> Providers<'a> {
         }
         replaced.text.push_str(rest);
         Ok(replaced)
+    }
+
+    /// Substitutes the variables in a mirror's secret. A client chooses both the variables and the
+    /// host that receives their values. So each provider needs an allowlist, and the files and
+    /// variables that the node's `own` settings name are refused.
+    pub(super) fn replace_for_mirror(&self, text: &str, own: &[&str]) -> Result<String, String> {
+        if !variables_in(text).any(|it| self.is_well_formed(it) || self.origin(it).is_some()) {
+            return Ok(text.to_owned());
+        }
+        let own_variables = own.iter().flat_map(|it| variables_in(it));
+        let own_files = own.iter().map(|it| normal(it.trim().trim_start_matches("file:")));
+        let mut reserved = Vec::from_iter(own_variables.filter_map(|it| Some(self.origin(it)?.1)));
+        // The working directory is not known here, so a relative path is compared as a suffix.
+        reserved.extend(own_files.filter(|it| it.is_absolute() || it.extension().is_some()));
+        for (provider, origin) in variables_in(text).filter_map(|it| self.origin(it)) {
+            if !provider.has_allowlist() {
+                return Err("a mirror can use only a config provider with allowed.paths or allowlist.pattern".to_owned());
+            }
+            let is_same = |it: &PathBuf| {
+                origin.ends_with(PathBuf::from_iter(it.iter().filter(|part| *part != "..")))
+            };
+            if reserved.iter().any(is_same) {
+                return Err(
+                    "the node's own settings use this file or variable: give the mirror another"
+                        .to_owned(),
+                );
+            }
+        }
+        Ok(self.replace(text, true)?.text)
+    }
+
+    /// The provider of a variable, and the file or the environment variable that it reads.
+    fn origin(&self, variable: &str) -> Option<(&Provider, PathBuf)> {
+        let Variable { provider, path, key } = Variable::parse(variable)?;
+        let provider = self.by_name.get(provider)?;
+        let origin = match provider {
+            Provider::Environment { .. } => key.into(),
+            Provider::Files { .. } => normal(path),
+            Provider::Directories { .. } => normal(path).join(key),
+        };
+        Some((provider, origin))
     }
 
     fn is_well_formed(&self, variable: &str) -> bool {

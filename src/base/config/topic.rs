@@ -10,6 +10,7 @@ use super::definition::{Definition, Inherited};
 use super::definitions;
 use super::error::{self, Place, SettingError};
 use super::layers::Layers;
+use super::mirror::{MirrorState, TopicMirror};
 use super::objective::{self, LatencyObjective, OBJECTIVES};
 use super::reader::{self, Found, Reader};
 use super::topic_tiering::TopicTiering;
@@ -160,9 +161,17 @@ pub struct TopicSettings {
     /// Set if the topic has its own `latency.objectives`. Otherwise its requests count towards the
     /// broker's.
     pub has_own_objectives: bool,
+    /// Set if a mirror copies the topic, or has copied it.
+    pub mirror: Option<Arc<TopicMirror>>,
 }
 
 impl TopicSettings {
+    /// Whether the topic is a mirror's and not switched, so that clients cannot write to it.
+    #[inline]
+    pub fn is_mirrored(&self) -> bool {
+        self.mirror.as_ref().is_some_and(|it| it.state != MirrorState::Switched)
+    }
+
     /// Validates a topic's overrides and resolves them against the broker's settings, as Kafka does
     /// when they are altered.
     ///
@@ -218,6 +227,7 @@ impl TopicSettings {
             validates_values: reader.boolean(SCHEMA_VALIDATION[1])?,
             objectives: objective::read(&reader)?,
             has_own_objectives: overrides.contains_key(OBJECTIVES),
+            mirror: TopicMirror::read(overrides).map(Arc::new),
         })
     }
 }

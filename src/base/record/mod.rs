@@ -13,6 +13,7 @@ mod header;
 mod iteration;
 mod key_hash;
 mod recompression;
+mod reset;
 mod schema_ids;
 mod skimming;
 mod validation;
@@ -28,6 +29,7 @@ pub use header::{Attributes, BatchHeader, HEADER_BYTES, HeaderError, Stamp, Time
 pub use iteration::{Header, Headers, Record, RecordError, Records};
 pub use key_hash::{coordinator_partition, murmur2};
 pub use recompression::recompress;
+pub use reset::{is_producer_reset, producer_reset};
 pub use schema_ids::{SchemaFault, SchemaMark, SchemaRules, SubjectIndex};
 pub use skimming::{SkimError, Skimmed, Skimmer};
 pub use validation::{

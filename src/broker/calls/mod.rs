@@ -6,6 +6,7 @@ pub(crate) mod broker;
 pub(crate) mod controller;
 pub(crate) mod end_offsets;
 pub(crate) mod letters;
+pub(crate) mod mirror_changes;
 mod producer_ids;
 pub(crate) mod share_state;
 

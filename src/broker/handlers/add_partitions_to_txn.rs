@@ -109,18 +109,21 @@ fn look_up(
         questions.len() - 1
     };
     let all = transaction.topics.iter().flat_map(|topic| {
-        topic.partitions.into_iter().map(move |index| ctx.view.topics.partition(topic.name, index))
+        topic
+            .partitions
+            .into_iter()
+            .map(move |index| writable(ctx, topic.name, index, protocol).ok())
     });
     let all: Option<Vec<TopicPartition>> = all.collect();
     let are_known = all.is_some();
     let to_add = all.filter(|_| !transaction.verify_only);
     let added =
         to_add.map(|partitions| ask(ProducerRequest::Add { producer, partitions, protocol }));
-    let mut decided_by = |name, index| match (ctx.view.topics.partition(name, index), added) {
-        (None, _) => Err(ErrorCode::UnknownTopicOrPartition),
+    let mut decided_by = |name, index| match (writable(ctx, name, index, protocol), added) {
+        (Err(code), _) => Err(code),
         _ if !are_known => Err(ErrorCode::OperationNotAttempted),
         (_, Some(question)) => Ok(question),
-        (Some(partition), None) => Ok(ask(ProducerRequest::Verify { producer, partition })),
+        (Ok(partition), None) => Ok(ask(ProducerRequest::Verify { producer, partition })),
     };
     let topics = transaction.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|it| (it, decided_by(topic.name, it)));
@@ -128,6 +131,24 @@ fn look_up(
     });
     let topics = topics.collect();
     (id, topics)
+}
+
+/// A coordinator adds no partition that its own metadata shows as mirrored. Its metadata is thus
+/// never too old when it gives up a marker that such a partition has refused.
+#[inline]
+fn writable(
+    ctx: &Context<'_>,
+    topic: &str,
+    index: i32,
+    protocol: TransactionProtocol,
+) -> Result<TopicPartition, ErrorCode> {
+    let entry = ctx.view.topics.by_name(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    match (entry.settings.is_mirrored(), protocol) {
+        (false, _) => entry.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition),
+        (true, TransactionProtocol::V1) => Err(ErrorCode::PolicyViolation),
+        // The leader that asks has other metadata. The producer retries until both agree.
+        (true, TransactionProtocol::V2) => Err(ErrorCode::CoordinatorNotAvailable),
+    }
 }
 
 impl Respond<TransactionResponse> for AddPartitionsToTxn {

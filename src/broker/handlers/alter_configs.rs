@@ -11,8 +11,8 @@ use super::dead_letter_access;
 use super::refusals::Reason;
 use super::screening::{Screening, settings_denial, submit};
 use crate::acl::AclOperation;
-use crate::config::Operation;
-use crate::controller::{Alteration, Answer, Command, SettingChange};
+use crate::config::{Operation, is_mirror_setting};
+use crate::controller::{Alteration, Answer, Command, SettingChange, drop_repeated_marks};
 use crate::metadata::{Image, resource_type};
 use crate::protocol::messages::alter_configs::{self, AlterConfigsRequest, AlterConfigsResponse};
 use crate::protocol::messages::incremental_alter_configs::{
@@ -25,6 +25,10 @@ use crate::request::error::alter_settings_error_code;
 /// Limit on the audited removals of settings that a resource does not have. A few are recorded,
 /// since another client may be adding such a setting.
 const NEEDLESS_REMOVALS_MAX: usize = 16;
+const MIRROR_DENIED: Reason<'static> = (
+    ErrorCode::ClusterAuthorizationFailed,
+    "a change of the settings mirror.* needs ALTER on the cluster",
+);
 
 /// An AlterConfigs or IncrementalAlterConfigs request that waits for the controller's result.
 #[derive(Debug)]
@@ -88,10 +92,9 @@ fn begin(
 ) -> Handled {
     let resource = |it: &Alteration| (it.resource_type, it.resource.clone());
     let resources = alterations.iter().map(resource).collect();
+    alterations.iter_mut().for_each(|it| drop_repeated_marks(ctx.image, it));
     let screening = Screening::apply(ctx, &mut alterations, resource, |ctx, it| {
-        let resource = (it.resource_type, it.resource.as_str());
-        let denial = settings_denial(ctx, frame, AclOperation::AlterConfigs, resource)
-            .or_else(|| dead_letter_access::denial(ctx, frame.requester, it))?;
+        let denial = denial(ctx, frame, it)?;
         Some(malformation(it).unwrap_or(denial))
     });
     let audited = match ctx.has_audit_file() && !validate_only {
@@ -102,6 +105,26 @@ fn begin(
     let unasked = screening.refuses_all().then(|| Answer::Altered(Vec::new()));
     let request = AlterConfigs { incremental, resources, screening, author, audited };
     submit(ctx, Command::AlterSettings { alterations, validate_only }, unasked, request)
+}
+
+/// The settings of mirrors need ALTER on the cluster, and all others ALTER_CONFIGS on their resource.
+fn denial(
+    ctx: &mut Context<'_>,
+    frame: &Frame<'_>,
+    alteration: &Alteration,
+) -> Option<Reason<'static>> {
+    let Alteration { resource_type: kind, resource, changes, replaces, .. } = alteration;
+    let of_mirrors = changes.iter().filter(|it| is_mirror_setting(&it.name)).count();
+    if of_mirrors > 0 && matches!(*kind, resource_type::TOPIC | resource_type::BROKER) {
+        if !ctx.may_on_cluster(frame.requester, AclOperation::Alter) {
+            return Some(MIRROR_DENIED);
+        }
+        if of_mirrors == changes.len() && !replaces {
+            return None;
+        }
+    }
+    settings_denial(ctx, frame, AclOperation::AlterConfigs, (*kind, resource))
+        .or_else(|| dead_letter_access::denial(ctx, frame.requester, alteration))
 }
 
 /// The faults that a Kafka broker reports before it forwards a request, and so before a denial.

@@ -3,7 +3,7 @@
 //! The response is sent once the new log start is durable on all live replicas; in a cluster the
 //! request's timeout bounds that wait. An offset below the log start changes nothing. As in Kafka,
 //! a compact-only topic is rejected with POLICY_VIOLATION and an internal topic with
-//! INVALID_TOPIC_EXCEPTION.
+//! INVALID_TOPIC_EXCEPTION. A mirrored topic gets POLICY_VIOLATION too.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -87,7 +87,7 @@ fn deletable(ctx: &Context<'_>, topic: &str, partition: i32) -> Result<TopicPart
     let cleanup = &entry.settings.cleanup;
     // The uploaded records of a read-only copy belong to its source.
     let is_borrowed = entry.tiering.is_on() && ctx.image.bucket_source().is_some();
-    if (cleanup.compact && !cleanup.delete) || is_borrowed {
+    if (cleanup.compact && !cleanup.delete) || is_borrowed || entry.settings.is_mirrored() {
         return Err(ErrorCode::PolicyViolation);
     }
     Ok(id)

@@ -3,21 +3,21 @@
 //! other reports about slow disks by it, and it carries the self-test.
 
 use super::refusals::Reason;
-use super::schema_log;
+use super::{schema_log, source_relay};
 use crate::acl::{AclOperation, AclResource, CLUSTER_NAME};
 use crate::calls::broker::refuses_brokers;
 use crate::calls::{PAYLOAD_KIND, REGISTRY_GREETING_KIND, REGISTRY_TOPIC_KIND, SELF_TEST_KIND};
 use crate::coordinator::transaction::{TransactionRequest, TransactionResponse};
 use crate::partitions::{Answer, CoordinatorRequest};
 use crate::protocol::messages::describe_node::{DescribeNodeRequest, DescribeNodeResponse};
-use crate::protocol::{ErrorCode, NodeQuery};
+use crate::protocol::{ErrorCode, NodeQuery, RELAY_KIND};
 use crate::replication::{DISK_REPORT_KIND, DiskReport};
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::request::coordinator_call::{CallingApi, Respond};
 use crate::request::coordinator_topics::CoordinatorKind;
 use crate::request::{FigureOrder, FigureWork};
 
-const DOCUMENT_BYTES_MAX: usize = 32 << 20;
+pub(super) const DOCUMENT_BYTES_MAX: usize = 32 << 20;
 const DENIED: Reason<'static> =
     (ErrorCode::ClusterAuthorizationFailed, "a broker's figures need DESCRIBE on the cluster");
 const UNANSWERED: Reason<'static> =
@@ -59,6 +59,7 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
             return order(ctx, FigureWork::SelfTest(request.name.to_owned()), encode);
         }
         SELF_TEST_KIND => NodeAnswer::Refused((DENIED.0, "a self-test needs ALTER on the cluster")),
+        RELAY_KIND => return source_relay::handle(ctx, frame, &request),
         REGISTRY_GREETING_KIND => return schema_log::greet(ctx, frame),
         REGISTRY_TOPIC_KIND => return schema_log::create_topic(ctx, frame),
         _ => return answer(ctx, frame, NodeQuery::of(&request), encode),

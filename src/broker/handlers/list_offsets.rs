@@ -70,9 +70,10 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let misplaced = ctx
         .is_misplaced_replica(request.replica_id, frame)
         .then_some(ErrorCode::ClusterAuthorizationFailed);
-    // Followers list offsets too. Unlike in Kafka, CLUSTER_ACTION is all that they need.
+    // Followers and mirrors list offsets too. Unlike in Kafka, they need only CLUSTER_ACTION.
     let who = frame.requester;
-    let is_broker = call.api.is_replica && ctx.holds_on_cluster(who, AclOperation::ClusterAction);
+    let is_broker = (call.api.is_replica || !ctx.view.settings.mirrors.is_empty())
+        && ctx.holds_on_cluster(who, AclOperation::ClusterAction);
     let mut seen = BTreeSet::new();
     for topic in request.topics {
         call.begin_topic(topic.name);

@@ -62,6 +62,7 @@ mod screening;
 pub(crate) mod share_delivery;
 pub(crate) mod share_groups;
 pub(crate) mod share_state;
+mod source_relay;
 pub(crate) mod streams_group_describe;
 pub(crate) mod streams_group_heartbeat;
 pub(crate) mod sync_group;

@@ -330,6 +330,12 @@ impl Produce {
                 {
                     self.append_schemas(ctx, frame, entry, (&partition, log_end), item)
                 }
+                Some(entry)
+                    if entry.settings.mirror.is_some()
+                        && let Some(reason) = entry.produce_refusal(transaction.is_some()) =>
+                {
+                    Some(Err(Refusal::new(ErrorCode::PolicyViolation, reason)))
+                }
                 Some(entry) => self.partition(ctx, frame, entry, &partition, transaction, item),
             };
             self.waiting += u32::from(outcome.is_none());

@@ -113,6 +113,9 @@ pub(super) fn conditional_append(
     }
     let unknown = (ErrorCode::UnknownTopicOrPartition, "the partition does not exist".into());
     let id = entry.partition(data.index).ok_or(unknown)?;
+    if let Some(reason) = entry.read_only_reason() {
+        return Err((ErrorCode::PolicyViolation, reason.into()));
+    }
     if let Some(remedy) = unfitness(entry) {
         return Err((ErrorCode::PolicyViolation, remedy.into()));
     }

@@ -5,7 +5,7 @@
 use super::{Boot, Journal, policy};
 use crate::config::BrokerSettings;
 use crate::controller::{self, Answer, Command, Decision, TokenSweep};
-use crate::metadata::Broker;
+use crate::metadata::{Broker, MetadataRecord};
 use crate::partitions::ShardView;
 use crate::prng::Prng;
 use crate::request::Identity;
@@ -67,7 +67,7 @@ impl Director {
         if records.is_empty() && !must_wait {
             return Proposal::Answered(answer);
         }
-        if !self.journal.write(store, records, reply.map(|reply| (reply, answer))) {
+        if !self.write(store, records, reply.map(|reply| (reply, answer))) {
             // The sender of a swap repeats it, so queued swaps would pile up.
             if let Command::SwapBucketSetting(_) = command {
                 return Proposal::Dropped;
@@ -78,6 +78,26 @@ impl Director {
             self.journal.check_acls(view.settings.security.authorizer.as_ref());
         }
         Proposal::Pending
+    }
+
+    /// Like [`Journal::write`]. A topic that replaces another gets the next entry, since shards must
+    /// first free the names of the old directories. No other command is decided between the two.
+    fn write(
+        &mut self,
+        store: &mut Store,
+        mut records: Vec<MetadataRecord>,
+        answer: Option<(Reply, Answer)>,
+    ) -> bool {
+        let removal =
+            records.iter().rposition(|it| matches!(it, MetadataRecord::TopicRemoval { .. }));
+        let Some(last) = removal.filter(|last| last + 1 < records.len()) else {
+            return self.journal.write(store, records, answer);
+        };
+        let bytes = records.iter().map(MetadataRecord::bytes_max).sum();
+        let creations = records.split_off(last + 1);
+        store.has_metadata_room(bytes)
+            && self.journal.write(store, records, None)
+            && self.journal.write(store, creations, answer)
     }
 
     /// Takes the commands that found no room, so that they can be proposed again.

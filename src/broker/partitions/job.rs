@@ -9,6 +9,7 @@ use super::topics::{TopicEntry, Topics};
 use super::view::ShardView;
 use crate::io::MemoryRange;
 use crate::log::{CompactionStep, CompactionWork, FoundBatch, Ranges, TimestampTarget};
+use crate::mirror::copy::Likeness;
 use crate::record::{
     Batch, BatchHeader, Codec, Compression, DecompressError, HEADER_BYTES, Invalid, Rules,
     SECTION_BYTES_MAX, SkimError, Skimmer, SubjectIndex, TimestampType, Validated, decompress,
@@ -45,6 +46,7 @@ enum Work {
     LoadedBatches(Vec<u8>),
     Compact(Box<CompactionStep>),
     Letters(Box<LetterOrder>),
+    Compare(Vec<u8>, Vec<u8>),
 }
 
 /// A validated batch in its topic's compression.
@@ -85,6 +87,7 @@ pub enum JobResult {
     Compacted(Box<CompactionWork>),
     /// A batch of dead letters; `None` if their records are damaged.
     Letters(Option<Box<LetterBatch>>),
+    Compared(Likeness),
 }
 
 impl Job {
@@ -129,6 +132,16 @@ impl Job {
         Self { id: order.key.partition, reply, work: Work::Letters(order) }
     }
 
+    /// Creates a job that compares a copied batch with that of its source.
+    pub fn compare_batches(
+        id: TopicPartition,
+        reply: Reply,
+        ours: Vec<u8>,
+        theirs: Vec<u8>,
+    ) -> Self {
+        Self { id, reply, work: Work::Compare(ours, theirs) }
+    }
+
     /// Whether a client's batch should be prepared by a job: it is large and must be decompressed
     /// or compressed.
     pub fn is_needed_for(bytes: &[u8], rules: &Rules, compression: Option<Compression>) -> bool {
@@ -160,7 +173,7 @@ impl Job {
                 let plain = header.attributes.codec() == Ok(Codec::None);
                 append_time || (plain && header.total_bytes() <= SMALL_BYTES)
             }
-            Work::Prepare { .. } | Work::Compact(_) | Work::Letters(_) => false,
+            Work::Prepare { .. } | Work::Compact(_) | Work::Letters(_) | Work::Compare(..) => false,
             Work::LoadedBatches(bytes) => coordinator_log::is_small(bytes),
         }
     }
@@ -187,6 +200,9 @@ impl Job {
                 JobResult::Prepared { connection, prepared, working_bytes_max }
             }
             Work::Letters(order) => JobResult::Letters(order.compose().map(Box::new)),
+            Work::Compare(ours, theirs) => {
+                JobResult::Compared(Likeness::of_records(&ours, &theirs))
+            }
             Work::Compact(step) => JobResult::Compacted(Box::new(step.run())),
         }
     }

@@ -50,6 +50,8 @@ pub enum Ask {
         last_fetched_epoch: LeaderEpoch,
         /// Stop at the last stable offset, and list the aborted transactions.
         read_committed: bool,
+        /// Begin after a mirror's reset that is at `offset`.
+        skips_reset: bool,
     },
     /// An [`Ask::Read`] of a consumer that may read from a follower (KIP-392).
     ReadFromRack { rack: Arc<str>, read: Box<Self> },
@@ -116,6 +118,7 @@ impl Ask {
             current_leader_epoch,
             last_fetched_epoch,
             read_committed,
+            skips_reset: false,
         }
     }
 }
@@ -268,6 +271,8 @@ pub enum Answer {
     Producers(Result<Vec<ActiveProducer>, AskError>),
     /// The driver's answer to a query for the broker's figures.
     Figures(Option<Arc<str>>),
+    /// The body of a source's response to a relayed request.
+    Relayed(Result<Vec<u8>, (ErrorCode, String)>),
 }
 
 impl From<AppendError> for Answer {

@@ -38,8 +38,12 @@ impl Partitions<'_> {
                 current_leader_epoch,
                 last_fetched_epoch,
                 read_committed,
+                skips_reset,
             } => {
                 let limits = (offset, bytes_max, first_whole, read_committed);
+                if skips_reset && self.store.partition(slot).producers.resets().contains(&offset) {
+                    return self.read_after_reset(id, slot, limits, current_leader_epoch, reply);
+                }
                 self.read(slot, limits, (Some(current_leader_epoch), last_fetched_epoch), reply)
             }
             Ask::Watch { fetch, bytes } => {
@@ -145,6 +149,7 @@ impl Partitions<'_> {
             current_leader_epoch,
             last_fetched_epoch,
             read_committed,
+            ..
         } = read
         else {
             unreachable!("{read:?} is not a read")
@@ -174,6 +179,30 @@ impl Partitions<'_> {
         }
         let limits = (offset, bytes_max, first_whole, read_committed);
         self.read(slot, limits, (None, last_fetched_epoch), reply)
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn read_after_reset(
+        &mut self,
+        id: TopicPartition,
+        slot: u32,
+        (reset, bytes_max, first_whole, read_committed): (Offset, u64, bool, bool),
+        current_leader_epoch: LeaderEpoch,
+        reply: Reply,
+    ) -> Option<Answer> {
+        if let Err(error) = check_epoch(self.store.partition(slot), current_leader_epoch) {
+            return Some(Answer::Read(Err(error)));
+        }
+        let read = Ask::own_read(reset.plus(1), bytes_max, first_whole, read_committed);
+        let mut answer = self.serve(id, read, reply)?;
+        // A fetch from before the newest segment would not wait for records.
+        if let Answer::Read(Ok(read)) = &mut answer
+            && read.newest_segment == reset.plus(1)
+        {
+            read.newest_segment = reset;
+        }
+        Some(answer)
     }
 
     fn is_offline(&self, id: TopicPartition) -> bool {

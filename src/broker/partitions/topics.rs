@@ -4,12 +4,13 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::config::{self, BrokerSettings, TierMode, Timestamps, TopicSettings};
+use crate::config::{self, BrokerSettings, MirrorState, TierMode, Timestamps, TopicSettings};
 use crate::log::LogSettings;
 use crate::metadata::{
     Image, OFFSETS_TOPIC, SCHEMAS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, Topic,
 };
-use crate::partition::{Durability, PartitionSettings};
+use crate::partition::{CopyMode, Durability, PartitionSettings};
+use crate::planted::{Bug, planted};
 use crate::prng::Prng;
 use crate::record::{
     Codec, Compression, Invalid, Rules, SECTION_BYTES_MAX, SubjectIndex, TimestampRule, Validated,
@@ -127,6 +128,10 @@ impl TopicEntry {
         if *self.topic.name == *SHARE_STATE_TOPIC {
             (cleanup.retention, cleanup.retention_bytes) = (None, None);
         }
+        // A copy follows the source's log start. A tiered log deletes only uploaded segments.
+        if self.settings.is_mirrored() && !self.tiering.is_on() {
+            (cleanup.retention, cleanup.retention_bytes) = (None, None);
+        }
         // Compaction skips the active segment, so roll it in time to meet `max.compaction.lag.ms`.
         let age_max = match cleanup.compact {
             true => segments.age_max.min(cleanup.compaction_lag_max),
@@ -149,7 +154,43 @@ impl TopicEntry {
             tiering: self.tiering,
             copy_lag: self.settings.tiering.copy_lag(self.settings.cleanup),
             is_internal: self.is_internal(),
+            copy: self.copy_mode(),
         }
+    }
+
+    pub fn copy_mode(&self) -> CopyMode {
+        match self.settings.mirror.as_ref().map(|it| it.state) {
+            None | Some(MirrorState::Switched) => CopyMode::Writable,
+            Some(MirrorState::Draining) => CopyMode::Draining,
+            Some(MirrorState::Copying | MirrorState::Paused) => CopyMode::Copying,
+            Some(MirrorState::Switching) => CopyMode::Switching,
+        }
+    }
+
+    /// Why the topic takes no writes, if a mirror is the reason.
+    pub(crate) fn read_only_reason(&self) -> Option<String> {
+        let name = &self.settings.mirror.as_ref()?.name;
+        Some(match self.copy_mode() {
+            CopyMode::Writable => return None,
+            CopyMode::Draining => {
+                format!("mirror {name} is moving the topic to another cluster: write there")
+            }
+            CopyMode::Copying => format!(
+                "the topic is a read-only copy: write to its source, or switch it with \
+                 `millstream mirror promote {name}` or `millstream mirror failover {name}`"
+            ),
+            CopyMode::Switching => format!(
+                "the topic is read-only until its switch ends: see `millstream mirror status {name}`"
+            ),
+        })
+    }
+
+    /// As [`Self::read_only_reason`], before a batch is validated or added to a transaction. The
+    /// partitions of a draining topic decide on other batches, because they recognize retries.
+    #[cold]
+    pub(crate) fn produce_refusal(&self, is_transactional: bool) -> Option<String> {
+        let may_be_retry = self.copy_mode() == CopyMode::Draining && !is_transactional;
+        self.read_only_reason().filter(|_| !may_be_retry && !planted(Bug::MirrorTakesWrites))
     }
 
     /// Returns the partition's segment roll jitter, which is stable across restarts.

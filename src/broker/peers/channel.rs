@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use super::dialing::Dialing;
-use super::handshake::{Handshake, HandshakeStep, PeerCheck};
+use super::handshake::{Handshake, HandshakeStep, MIRROR_CLIENT, PeerCheck};
 use super::{Completion, Lane, Peer, ReceivedFrame, ServedVersions};
 use crate::connection::{LENGTH_BYTES, Outbox};
 use crate::protocol::{
@@ -24,6 +24,12 @@ const SMALL_RESPONSES_MAX: u32 = 64;
 /// Maximum size of a response frame. The limit also detects a TLS or HTTP server, whose first bytes
 /// decode as a larger length.
 const FRAME_BYTES_MAX: usize = 320 << 20;
+/// The limits for a mirror's source: on records, whose first batch may have any size that Kafka's
+/// default `socket.request.max.bytes` admits, and on a response of the handshake.
+const SOURCE_FRAME_BYTES_MAX: usize = 104 << 20;
+const SOURCE_GREETING_BYTES_MAX: usize = 1 << 20;
+/// One turn reads at most this much from a source, so that clients do not wait for megabytes.
+const SOURCE_READ_BYTES: usize = 256 << 10;
 
 #[derive(Debug)]
 struct PendingCall {
@@ -129,7 +135,7 @@ impl Channel {
 
     pub(super) fn connected(&mut self, now: Instant) {
         self.link.opened();
-        let (handshake, call) = Handshake::begin(self.lane, self.peer.identity);
+        let (handshake, call) = Handshake::begin(self.lane, &self.peer);
         self.stage = ChannelStage::Greeting(handshake);
         self.write(now, call.api(), call.newest());
     }
@@ -168,7 +174,7 @@ impl Channel {
             request_api_key: api.key(),
             request_api_version: version,
             correlation_id: correlation,
-            client_id: Some(CLIENT_ID),
+            client_id: Some(if self.peer.source.is_some() { MIRROR_CLIENT } else { CLIENT_ID }),
         };
         let mut frame = Writer::default();
         let written = frame.frame(|writer| {
@@ -190,10 +196,45 @@ impl Channel {
     }
 
     pub(super) fn space(&mut self) -> &mut [u8] {
+        if self.peer.source.is_some() {
+            return self.space_for_source();
+        }
         if self.held_bytes == self.buffer.len() {
             self.buffer.resize(BUFFER_BYTES_MIN.max(2 * self.held_bytes), 0);
         }
         &mut self.buffer[self.held_bytes..]
+    }
+
+    /// The buffer ends with its frame, since it is kept until the records are appended.
+    #[inline(never)]
+    fn space_for_source(&mut self) -> &mut [u8] {
+        let held = self.held_bytes;
+        if held == self.buffer.len() {
+            let length = self.buffer.first_chunk().map_or(0, |it| u32::from_be_bytes(*it) as usize);
+            let frame_end = (LENGTH_BYTES + length).max(held + BUFFER_BYTES_MIN);
+            let len = frame_end.min(held + SOURCE_READ_BYTES);
+            if len > self.buffer.capacity() {
+                self.buffer.reserve_exact(frame_end.min(len.max(4 * held)) - held);
+            }
+            self.buffer.resize(len, 0);
+        }
+        let end = self.buffer.len().min(held + SOURCE_READ_BYTES);
+        &mut self.buffer[held..end]
+    }
+
+    pub(super) fn offer_buffer(&mut self, buffer: Vec<u8>) {
+        if self.held_bytes == 0 {
+            self.buffer = buffer;
+        }
+    }
+
+    fn frame_bytes_max(&self) -> usize {
+        match (&self.peer.source, &self.stage) {
+            (None, _) => FRAME_BYTES_MAX,
+            (Some(_), ChannelStage::Ready(..)) if self.sent.is_empty() => 0,
+            (Some(_), ChannelStage::Ready(..)) => SOURCE_FRAME_BYTES_MAX,
+            (Some(_), _) => SOURCE_GREETING_BYTES_MAX,
+        }
     }
 
     /// Processes `bytes` bytes that were read into [`Self::space`].
@@ -208,7 +249,7 @@ impl Channel {
         let mut news = None;
         while let Some(length) = self.buffer[..self.held_bytes].first_chunk() {
             let length = usize::try_from(i32::from_be_bytes(*length)).ok();
-            let Some(length) = length.filter(|it| *it <= FRAME_BYTES_MAX) else {
+            let Some(length) = length.filter(|it| *it <= self.frame_bytes_max()) else {
                 return Some(ChannelNews::Broken);
             };
             let end = LENGTH_BYTES + length;

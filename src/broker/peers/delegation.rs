@@ -64,11 +64,17 @@ pub(super) struct Delegation {
 impl Delegation {
     /// Fetches have their own scheme. The other lanes are used by few shards, or only for a moment.
     pub(super) fn covers(&self, lane: Lane) -> bool {
-        use Lane::{Controller, InSync, Letters, ShareState, Usage, Verification};
+        use Lane::{Controller, InSync, Letters, Mirrors, ShareState, Usage, Verification};
         self.shards > 0
             && matches!(
                 lane,
-                Controller(_) | InSync | Usage | Verification(_) | Letters(_) | ShareState(_)
+                Controller(_)
+                    | InSync
+                    | Usage
+                    | Mirrors
+                    | Verification(_)
+                    | Letters(_)
+                    | ShareState(_)
             )
     }
 

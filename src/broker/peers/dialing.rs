@@ -131,6 +131,7 @@ impl Peers {
                 )));
                 CallFailure::WrongNode
             }
+            (ChannelNews::WrongNode, None) => CallFailure::WrongNode,
             _ => CallFailure::Unsupported,
         };
         let channel = self.detach(connection).expect("it has the news");

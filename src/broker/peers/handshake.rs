@@ -3,9 +3,13 @@
 //!
 //! ApiVersions v5 carries the expected cluster and node (KIP-1242). Kafka 4.3 lacks that version,
 //! so a Kafka peer is checked with two other requests: DescribeConfigs, which succeeds only for the
-//! peer's own node id, and DescribeCluster.
+//! peer's own node id, and DescribeCluster. A mirror's source is checked with Metadata, which every
+//! broker serves to every client.
 
-use super::{Lane, PeerIdentity, ServedVersions};
+use std::sync::Arc;
+
+use super::{Lane, Peer, PeerIdentity, ServedVersions};
+use crate::config::MirrorSource;
 use crate::protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use crate::protocol::messages::describe_cluster::{
     DescribeClusterRequest, DescribeClusterResponse,
@@ -13,10 +17,13 @@ use crate::protocol::messages::describe_cluster::{
 use crate::protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
 };
+use crate::protocol::messages::metadata::{MetadataRequest, MetadataResponse};
 use crate::protocol::{ApiKey, Array, Call, ErrorCode, Message as _};
 
 /// The client software name of a node.
 pub const NODE_SOFTWARE: &str = "millstream";
+/// The client id and the software name that a source sees.
+pub(super) const MIRROR_CLIENT: &str = "millstream-mirror";
 /// Prefix of a pseudo-feature in ApiVersions, followed by the name of the inter-broker listener. A
 /// broker lists it when another node connects to a different listener.
 pub const LISTENER_HINT: &str = "millstream.inter.broker.listener.";
@@ -50,6 +57,7 @@ pub(super) enum HandshakeStep {
 pub(super) struct Handshake {
     lane: Lane,
     expected: Option<PeerIdentity>,
+    source: Option<Arc<MirrorSource>>,
     /// The request in flight.
     pub(super) asked: (ApiKey, i16),
     served: ServedVersions,
@@ -63,6 +71,15 @@ fn versions_call(expected: Option<PeerIdentity>) -> Call {
         client_software_version: env!("CARGO_PKG_VERSION"),
         cluster_id: expected.as_ref().map(|it| it.cluster.as_str()),
         node_id: expected.map_or(-1, |it| it.node.get()),
+    };
+    Call::new(version..=version, &request)
+}
+
+fn source_versions_call(version: i16) -> Call {
+    let request = ApiVersionsRequest {
+        client_software_name: MIRROR_CLIENT,
+        client_software_version: env!("CARGO_PKG_VERSION"),
+        ..Default::default()
     };
     Call::new(version..=version, &request)
 }
@@ -81,13 +98,19 @@ fn node_call(expected: PeerIdentity) -> Call {
 
 impl Handshake {
     /// Returns the handshake and its first request.
-    pub(super) fn begin(lane: Lane, expected: Option<PeerIdentity>) -> (Self, Call) {
-        let call = versions_call(expected);
+    pub(super) fn begin(lane: Lane, peer: &Peer) -> (Self, Call) {
+        let (expected, source) = (peer.identity, peer.source.clone());
+        let call = if source.is_some() {
+            source_versions_call(PLAIN_VERSION)
+        } else {
+            versions_call(expected)
+        };
         let asked = (call.api(), call.newest().0);
         (
             Self {
                 lane,
                 expected,
+                source,
                 asked,
                 served: ServedVersions::default(),
                 check: PeerCheck::Unchecked,
@@ -104,6 +127,13 @@ impl Handshake {
             (ApiKey::DescribeConfigs, version) => {
                 let response = DescribeConfigsResponse::decode(body, version).ok()?;
                 self.node_answered(response.results.iter().next()?.error_code)
+            }
+            (ApiKey::Metadata, version) => {
+                let found = MetadataResponse::decode(body, version).ok()?.cluster_id;
+                match self.source.as_ref()?.cluster_id.as_str() {
+                    expected if expected.is_empty() || expected == found? => self.done(),
+                    _ => HandshakeStep::WrongNode,
+                }
             }
             (_, version) => {
                 let response = DescribeClusterResponse::decode(body, version).ok()?;
@@ -127,6 +157,9 @@ impl Handshake {
         let names_peer = version == IDENTITY_VERSION;
         match error {
             ErrorCode::None => {}
+            ErrorCode::UnsupportedVersion if self.source.is_some() && version > 0 => {
+                return Some(HandshakeStep::Ask(source_versions_call(0)));
+            }
             ErrorCode::UnsupportedVersion if names_peer => {
                 return Some(HandshakeStep::Ask(versions_call(None)));
             }
@@ -140,6 +173,13 @@ impl Handshake {
         let response = ApiVersionsResponse::decode(body, version).ok()?;
         let keys = response.api_keys.iter();
         self.served = keys.map(|it| (it.api_key, it.min_version..=it.max_version)).collect();
+        if self.source.is_some() {
+            // Version 0 would list all topics.
+            let version = (1..=*ApiKey::Metadata.versions().end())
+                .rfind(|it| self.serves(ApiKey::Metadata, *it))?;
+            let request = MetadataRequest { topics: Some(Array::new(&[])), ..Default::default() };
+            return Some(HandshakeStep::Ask(Call::new(version..=version, &request)));
+        }
         if names_peer {
             self.check = PeerCheck::Verified;
             let mut features = response.supported_features.iter();

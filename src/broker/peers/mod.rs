@@ -13,6 +13,7 @@ mod versions;
 use core::net::SocketAddr;
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 pub(crate) use self::channel::CLIENT_ID;
 use self::channel::Channel;
@@ -22,7 +23,7 @@ pub use self::handshake::{LISTENER_HINT, NODE_SOFTWARE};
 use self::names::NameCache;
 pub use self::names::NameLookup;
 pub use self::versions::ServedVersions;
-use crate::config::{ClusterSettings, SecurityProtocol};
+use crate::config::{ClusterSettings, MirrorSource, SecurityProtocol};
 use crate::connection::Outbox;
 use crate::planted::{Bug, planted};
 use crate::protocol::{Call, CallFailure, CallResponse, CallResult};
@@ -59,6 +60,14 @@ pub enum Lane {
     Letters(u8),
     /// Calls to share coordinators.
     ShareState(u8),
+    /// Changes that mirrors need from the controller.
+    Mirrors,
+    /// A connection to another cluster, for one part of mirroring.
+    Source {
+        link: u32,
+        part: u8,
+        number: u8,
+    },
 }
 
 impl Lane {
@@ -98,6 +107,8 @@ pub struct Peer {
     pub identity: Option<PeerIdentity>,
     /// The protocol that a broker has registered for the address.
     pub protocol: Option<SecurityProtocol>,
+    /// Set for a broker of another cluster.
+    pub source: Option<Arc<MirrorSource>>,
 }
 
 /// How the driver secures a new connection. `host` is the name that the certificate must have.
@@ -109,6 +120,11 @@ pub enum DialTarget {
     },
     Controller {
         host: String,
+    },
+    /// A broker of another cluster, which never gets this node's credentials.
+    Source {
+        host: String,
+        source: Arc<MirrorSource>,
     },
     /// A check that a secured listener runs. A controller may have no credentials for it, so any
     /// reply ends the attempt with [`CallFailure::NotAdmitted`].
@@ -137,11 +153,17 @@ pub struct Completion {
 
 /// A response in the buffer that it was read into.
 #[derive(Debug)]
-struct ReceivedFrame {
-    connection: ConnectionId,
-    version: i16,
-    buffer: Vec<u8>,
-    body: core::ops::Range<usize>,
+pub struct ReceivedFrame {
+    pub connection: ConnectionId,
+    pub version: i16,
+    pub buffer: Vec<u8>,
+    pub body: core::ops::Range<usize>,
+}
+
+impl ReceivedFrame {
+    pub fn response(&self) -> CallResponse<'_> {
+        CallResponse { version: self.version, body: &self.buffer[self.body.clone()] }
+    }
 }
 
 impl Completion {
@@ -151,8 +173,16 @@ impl Completion {
     ///
     /// Returns the failure if the call got no response.
     pub fn result(&self) -> CallResult<'_> {
-        let frame = self.outcome.as_ref().map_err(|failure| *failure)?;
-        Ok(CallResponse { version: frame.version, body: &frame.buffer[frame.body.clone()] })
+        self.outcome.as_ref().map(ReceivedFrame::response).map_err(|failure| *failure)
+    }
+
+    /// Returns the response together with its buffer.
+    ///
+    /// # Errors
+    ///
+    /// Returns the failure if the call got no response.
+    pub fn into_frame(self) -> Result<ReceivedFrame, CallFailure> {
+        self.outcome
     }
 }
 
@@ -255,6 +285,9 @@ impl Peers {
     pub fn target(&self, connection: ConnectionId) -> DialTarget {
         let Some(channel) = self.channels.get(&connection) else { return DialTarget::Plaintext };
         let host = channel.dialing.via.host.clone();
+        if let Some(source) = channel.peer.source.clone() {
+            return DialTarget::Source { host, source };
+        }
         match (channel.lane, channel.peer.protocol) {
             (Lane::Probe(_), None | Some(SecurityProtocol::Plaintext)) => DialTarget::Plaintext,
             (Lane::Probe(_), Some(protocol)) => DialTarget::Probe { has_tls: protocol.has_tls() },
@@ -406,6 +439,13 @@ impl Peers {
             self.return_to_caller(completion);
         }
         self.delegation.ended.pop_front()
+    }
+
+    /// Lets a connection read its next response into the buffer of an earlier one.
+    pub fn offer_buffer(&mut self, lane: Lane, to: &Address, buffer: Vec<u8>) {
+        if let Some(channel) = self.find(lane, to).and_then(|it| self.channels.get_mut(&it)) {
+            channel.offer_buffer(buffer);
+        }
     }
 
     /// Gives a response's buffer back to its connection.

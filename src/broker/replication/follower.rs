@@ -4,7 +4,7 @@ use super::{FetchPosition, OffsetLookup};
 use crate::log::LeaderEpochs;
 use crate::partition::Partition;
 use crate::planted::{Bug, planted};
-use crate::record::{BatchHeader, Batches, BatchesEnd};
+use crate::record::{BatchHeader, Batches, BatchesEnd, is_producer_reset};
 use crate::types::{LeaderEpoch, Offset};
 
 /// Largest offset accepted from a leader. Checkpoints can store offsets below twice this value,
@@ -162,7 +162,7 @@ impl<'a> FollowerLog<'a> {
         Batches::new(batches).any(|batch| {
             let header = batch.header();
             let begin = std::mem::replace(&mut end, header.next_offset());
-            begin.plus(header.record_count.into()) < end
+            begin.plus(i64::from(header.record_count) + i64::from(is_producer_reset(header))) < end
         })
     }
 
@@ -178,7 +178,9 @@ impl<'a> FollowerLog<'a> {
         // An empty log must restart at the batch's base offset in two cases: the batch begins
         // before the log does, or it ends too far ahead for the segment's 32-bit relative offsets.
         let distance = header.last_offset().get() - end.get();
-        if end == self.start && distance >= 0 && (base < end || distance > i64::from(i32::MAX)) {
+        // The replicas of a copy keep their leader's log start, which a manifest may not have left.
+        let is_far = distance > i64::from(i32::MAX) && !is_producer_reset(header);
+        if end == self.start && distance >= 0 && (base < end || is_far) {
             return Err(UnfitBatch::BeginsAt(base));
         }
         if base < end { Err(UnfitBatch::Overlaps) } else { Ok(header.next_offset()) }

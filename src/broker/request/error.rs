@@ -143,6 +143,11 @@ pub(crate) fn append_error_code(error: AppendError) -> (ErrorCode, Message) {
             ErrorCode::NotEnoughReplicas,
             "the schema registry is loading or cannot read _schemas, so ids cannot be checked: retry",
         ),
+        AppendError::Mirrored => (
+            ErrorCode::PolicyViolation,
+            "the topic is a read-only copy: write to its source, or switch it with `millstream mirror \
+             promote` or `failover`",
+        ),
         AppendError::Stopping => (ErrorCode::NotLeaderOrFollower, "the broker is stopping"),
         AppendError::Barred(barrier) => (ErrorCode::KafkaStorageError, barrier_message(barrier)),
     };
@@ -347,6 +352,7 @@ pub(crate) fn create_partitions_error_code(error: &CreatePartitionsError) -> Err
         | CreatePartitionsError::Transactions
         | CreatePartitionsError::ShareStates
         | CreatePartitionsError::Schemas
+        | CreatePartitionsError::Mirrored
         | CreatePartitionsError::TooMany => ErrorCode::PolicyViolation,
         CreatePartitionsError::Exhausted(_) => ErrorCode::ThrottlingQuotaExceeded,
     }

@@ -26,6 +26,6 @@ pub use self::shared_responses::{LARGE_RESPONSE_BYTES, SharedResponses};
 pub use self::state::{Mutations, RequestState};
 pub use self::subscriptions::{PushedMetrics, Subscriptions};
 pub use self::watch::{
-    AcknowledgedTopic, FigureOrder, FigureWork, RequestWatch, TopicUse, UsedTopics,
+    AcknowledgedTopic, FigureOrder, FigureWork, RelayOrder, RequestWatch, TopicUse, UsedTopics,
 };
 pub use crate::partitions::{ClusterView, Identity};

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use super::context::{Context, Frame};
 use crate::metrics::{Blame, Histogram, Suspects};
 use crate::partition::DeliveredRange;
-use crate::protocol::FigureQuery;
+use crate::protocol::{Call, FigureQuery};
 use crate::store::Reply;
-use crate::types::{TopicPartition, Uuid};
+use crate::types::{Address, TopicPartition, Uuid};
 
 /// Limit on the topics that are remembered for one connection.
 const USED_TOPICS_MAX: usize = 256;
@@ -59,6 +59,16 @@ pub enum FigureWork {
     SelfTest(String),
 }
 
+/// A command's request for the source of a mirror.
+#[derive(Debug)]
+pub struct RelayOrder {
+    pub reply: Reply,
+    pub mirror: String,
+    /// `None` stands for any of its brokers.
+    pub to: Option<Address>,
+    pub call: Call,
+}
+
 /// The shard empties these lists after the request that has filled them.
 #[derive(Debug, Default)]
 pub struct RequestWatch {
@@ -75,6 +85,7 @@ pub struct RequestWatch {
     /// The time for which that fetch chose to wait although records may have been visible.
     pub lingered_nanos: u64,
     pub figure_orders: Vec<FigureOrder>,
+    pub relay_orders: Vec<RelayOrder>,
 }
 
 impl Context<'_> {

@@ -4,7 +4,7 @@ use super::balancing::BalanceMessage;
 use super::coordinators::CoordinatorHost;
 use super::delivery::{DeliveryHost, LETTERS_DISK};
 use super::objectives::ObjectiveHost;
-use super::replica_host::PROBE_DISK;
+use super::replica_host::{MIRROR_DISK, PROBE_DISK};
 use super::tiering::TieringHost;
 use super::{Effect, Message, Shard, directories, moves};
 use crate::controller::{self, Command};
@@ -235,6 +235,9 @@ impl Shard {
             Destination::Tiering => {
                 self.with_tiering(now, move |host| host.answered(reply.key, answer))
             }
+            Destination::Mirroring => {
+                self.with_mirroring(now, move |host| host.answered(reply, answer))
+            }
             Destination::Verification => self.batch_verified(now, reply.key, answer),
             Destination::Lookup => self.lookups.looked_up(answer),
             Destination::Compaction | Destination::ProducerIds => {
@@ -256,6 +259,9 @@ impl Shard {
             (reply.to, &answer)
         {
             return self.producer_ids.ordered_arrived(*first);
+        }
+        if reply.to == Destination::Mirroring {
+            return self.with_mirroring(now, move |host| host.commanded(reply, answer));
         }
         if reply.to == Destination::DeadLetters {
             return self
@@ -303,6 +309,9 @@ impl Shard {
                 if let Err(fault) = self.service.store_mut().compaction_computed(id, *work, now) {
                     self.effects.fail(fault);
                 }
+            }
+            result @ JobResult::Compared(_) => {
+                self.with_mirroring(now, move |host| host.computed(reply, result))
             }
             JobResult::AwaitsSchemas(job) => self.effects.push(Effect::AwaitSchemas(job)),
             JobResult::Prepared { connection, prepared, working_bytes_max } => {
@@ -459,6 +468,9 @@ impl Shard {
             }
             Owner::Outside(LETTERS_DISK) => {
                 self.with_delivery(now, move |host| host.letter_file_read(token, result))
+            }
+            Owner::Outside(MIRROR_DISK) => {
+                self.with_mirroring(now, move |host| host.disk_answered(token, result))
             }
             Owner::Outside(PROBE_DISK) => self.disk_host().probe_answered(now, token, result),
             Owner::Outside(super::tiering::SCHEMAS_BACKUP_DISK) => {

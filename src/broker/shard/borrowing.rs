@@ -12,6 +12,17 @@ const EVENT_ACTIVITY: u64 = 1 << 20;
 const RENEWED_ACTIVITY: u64 = 16;
 /// A shard lends no tail memory while its recent appends exceed 1/32 of its share.
 const APPENDING_SHARE: u64 = 32;
+/// The responses of mirrors' sources take 1/6 of the memory for tails: 1/8 of `memory.bytes`.
+const MIRROR_SHARE: u64 = 6;
+
+/// The part of a shard's share of [`Pool::Tails`] that its store leaves to mirrors.
+pub(super) fn mirror_share_bytes(view: &ShardView, store: &Store) -> u64 {
+    if view.settings.mirrors.is_empty() {
+        0
+    } else {
+        store.tail_share_bytes() as u64 / MIRROR_SHARE
+    }
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Borrowing {
@@ -103,7 +114,8 @@ impl BorrowingHost<'_> {
             Pool::Tails => {
                 let appended = activity.follow(store.figures().appended_bytes);
                 let floor = if appended > share / APPENDING_SHARE { share } else { share / 8 * 5 };
-                (floor, appended * u64::from(store.tail_bytes() as u64 > share / 2))
+                let used = store.tail_bytes() as u64 + mirror_share_bytes(self.view, store);
+                (floor, appended * u64::from(used > share / 2))
             }
             Pool::Requests => {
                 let is_short = self.request_bytes_needed() > share / 3;
@@ -140,6 +152,7 @@ impl BorrowingHost<'_> {
     fn resize(&mut self, pool: Pool, entry: PoolEntry, target: u64) -> u64 {
         let useful = self.log_bytes_useful().max(entry.share);
         let (store, most) = (self.service.store_mut(), target.max(entry.limit));
+        let for_mirrors = mirror_share_bytes(self.view, store);
         let limit = match pool {
             Pool::Logs if target != entry.limit || self.borrowing.are_logs_shrinking => {
                 let target = target.min(useful);
@@ -149,7 +162,12 @@ impl BorrowingHost<'_> {
             }
             Pool::KeyMap => store.resize_key_map(target as usize) as u64,
             Pool::RemoteIndexes => self.tiering.reader.resize_views(target as usize) as u64,
-            Pool::Tails if target != entry.limit => store.resize_tails(target as usize) as u64,
+            Pool::Tails
+                if target != entry.limit
+                    || target != store.tail_bytes_max() as u64 + for_mirrors =>
+            {
+                store.resize_tails((target - for_mirrors) as usize) as u64 + for_mirrors
+            }
             Pool::Requests => {
                 let bytes = target as usize;
                 self.service.outbound().lending.set_bytes_max(bytes / LENT_SHARE);

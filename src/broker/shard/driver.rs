@@ -71,11 +71,21 @@ impl Shard {
     /// the free space check wakes an idle shard.
     #[inline]
     pub fn is_pool_review_due(&self, now: Instant) -> bool {
-        self.borrowing.review_at <= now && self.view.shards > 1 && self.service.store().may_resize()
+        self.borrowing.review_at <= now
+            && (self.view.shards > 1 || self.following.mirroring.is_some())
+            && self.service.store().may_resize()
     }
 
     pub fn review_pools(&mut self, now: Now, ledger: &mut PoolLedger) {
         let Self { borrowing, view, service, connections, tiering, .. } = self;
+        if let Some(mirroring) = &mut self.following.mirroring {
+            mirroring.review(
+                now.instant,
+                (view, service.store()),
+                &self.metrics,
+                &mut ledger.copying,
+            );
+        }
         if (BorrowingHost { borrowing, view, service, connections, tiering }).review(now, ledger) {
             let now = self.trust_clock(now);
             self.review_unsent();

@@ -65,6 +65,7 @@ impl Shard {
         }
         self.seal_strays(now, &before);
         self.with_tiering(now, |host| host.topics_changed(&changed));
+        self.with_mirroring(now, |host| host.metadata_changed(&changed));
         self.coordinators.metadata_changed(&self.view, topics_created, configured);
         self.with_delivery(now, move |host| host.metadata_changed(configured));
         self.images.unacknowledged.push(index);
@@ -235,6 +236,7 @@ impl Shard {
             if self.view.serving {
                 self.roles().take_all(now, &[id]);
                 self.with_tiering(now, |host| host.topics_changed(&[id]));
+                self.with_mirroring(now, |host| host.metadata_changed(&[id]));
                 self.start_coordinators();
             }
         }

@@ -379,6 +379,9 @@ impl Shard {
         if self.lookups.deadline().is_some() {
             self.lookups.tick(now, &self.view, &mut self.service, &mut self.effects);
         }
+        if self.following.mirroring.is_some() {
+            self.tick_mirroring(now);
+        }
         self.propose_waiting(now);
         if self.service.outbound().lending.may_lend_again() {
             self.wake_without_room(now);
@@ -428,6 +431,9 @@ impl Shard {
         deadline = earlier(deadline, self.admission.deadline());
         deadline = earlier(deadline, self.balancing.deadline(&self.connections, &self.service));
         deadline = earlier(deadline, self.security_deadline());
+        if self.following.mirroring.is_some() {
+            deadline = earlier(deadline, self.mirroring_deadline());
+        }
         if !self.view.cluster.is_member {
             return deadline;
         }

@@ -7,6 +7,7 @@
 
 use core::time::Duration;
 
+use super::replica_host::CopyLedger;
 use crate::planted::{Bug, planted};
 
 /// Activity fades with a time constant of this many review intervals.
@@ -69,13 +70,14 @@ impl PoolEntry {
 #[derive(Debug)]
 pub struct PoolLedger {
     pub(super) totals: [PoolEntry; Pool::ALL.len()],
+    pub(super) copying: CopyLedger,
     /// The least time between two reviews by one shard.
     pub(super) interval: Duration,
 }
 
 impl PoolLedger {
     pub fn new(interval: Duration) -> Self {
-        Self { totals: Default::default(), interval }
+        Self { totals: Default::default(), copying: CopyLedger::default(), interval }
     }
 }
 

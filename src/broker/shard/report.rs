@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::Pool;
 use super::{Connections, Coordinators, Delivery, Following, Tiering, Timing};
-use crate::config::TieringSettings;
+use crate::config::{BrokerSettings, TieringSettings, TopicSettings};
 use crate::coordinator::group::{GroupReport, Groups};
 use crate::coordinator::share::{ShareStateCensus, ShareStates};
 use crate::coordinator::transaction::{TransactionCensus, Transactions};
@@ -15,6 +15,7 @@ use crate::io::FileName;
 use crate::log::Removed;
 use crate::metadata::{Image, Topic};
 use crate::metrics::{Blame, Histogram, Metrics, SlowRequest};
+use crate::mirror::MirrorReport;
 use crate::node::ClusterNode;
 use crate::partition::{Partition, TierExtent};
 use crate::partitions::{PartitionService, ShardView};
@@ -50,6 +51,8 @@ pub enum ReportScope {
     Topics(Arc<BTreeSet<String>>),
     /// The same with all groups.
     TopicsAndGroups(Arc<BTreeSet<String>>),
+    /// No groups and no partitions. Only this scope has `mirroring`.
+    Mirrors,
 }
 
 /// Snapshot of a shard's metrics and state.
@@ -112,6 +115,20 @@ pub struct Report {
     pub cluster: Option<ClusterReport>,
     /// `None` if tiered storage is off.
     pub tiering: Option<TieringReport>,
+    pub has_mirrors: bool,
+    pub mirroring: Option<MirroringReport>,
+}
+
+/// A shard's figures about the mirrors, with the metadata that they belong to.
+#[derive(Clone, Debug)]
+pub struct MirroringReport {
+    pub mirrors: Vec<MirrorReport>,
+    /// The topics that name a mirror. Only the first shard lists them.
+    pub topics: Vec<(Arc<Topic>, Arc<TopicSettings>)>,
+    pub settings: Arc<BrokerSettings>,
+    pub image: Arc<Image>,
+    /// All shards have applied the metadata log up to this offset.
+    pub applied: Offset,
 }
 
 /// How far the bucket is behind a shard.
@@ -311,13 +328,7 @@ pub(super) struct Reporter<'a> {
 impl Reporter<'_> {
     pub(super) fn report(&mut self, now: Now, lent: usize) -> Report {
         let unstable = self.unstable_partitions(now);
-        let (partitions, groups) = match self.scope {
-            ReportScope::All => (self.partition_reports(now), self.group_reports()),
-            ReportScope::Topics(names) => (self.partitions_of(now, names), Vec::new()),
-            ReportScope::TopicsAndGroups(names) => {
-                (self.partitions_of(now, names), self.group_reports())
-            }
-        };
+        let (partitions, groups) = self.long_lists(now);
         let store = self.service.store();
         let total = |of: fn(&Wal) -> u64| store.wals().map(of).sum();
         let (waiting_appends, queued) = store.waiting_appends();
@@ -364,6 +375,33 @@ impl Reporter<'_> {
             cluster: self.cluster_report(now),
             brokers: self.broker_addresses(),
             tiering: self.tiering_report(now.instant),
+            has_mirrors: !self.view.settings.mirrors.is_empty(),
+            mirroring: matches!(self.scope, ReportScope::Mirrors).then(|| self.mirroring(now)),
+        }
+    }
+
+    fn long_lists(&mut self, now: Now) -> (Vec<PartitionReport>, Vec<GroupReport>) {
+        match self.scope {
+            ReportScope::All => (self.partition_reports(now), self.group_reports()),
+            ReportScope::Topics(names) => (self.partitions_of(now, names), Vec::new()),
+            ReportScope::TopicsAndGroups(names) => {
+                (self.partitions_of(now, names), self.group_reports())
+            }
+            ReportScope::Mirrors => (Vec::new(), Vec::new()),
+        }
+    }
+
+    fn mirroring(&self, now: Now) -> MirroringReport {
+        let (view, mirroring) = (self.view, self.following.mirroring.as_ref());
+        let topics = view.image.topics().take_while(|_| view.shard == ShardId::FIRST);
+        let topics = topics.filter_map(|it| view.topics.by_id(it.id));
+        let topics = topics.filter(|it| it.settings.mirror.is_some());
+        MirroringReport {
+            mirrors: mirroring.map(|it| it.reports(now, view, self.service)).unwrap_or_default(),
+            topics: topics.map(|it| (Arc::clone(&it.topic), Arc::clone(&it.settings))).collect(),
+            settings: Arc::clone(&view.settings),
+            image: Arc::clone(&view.image),
+            applied: view.cluster.applied,
         }
     }
 
@@ -502,7 +540,9 @@ impl Reporter<'_> {
             let since = before.get(&(id, stable)).copied().unwrap_or(now.instant);
             self.history.unstable_since.insert((id, stable), since);
             let stalled = now.instant.since(since);
-            Some(UnstablePartition { name, lag, stalled, is_late: stalled > late })
+            // A copied transaction ends at the source, or with the switch.
+            let is_late = stalled > late && !partition.settings.copy.is_copy();
+            Some(UnstablePartition { name, lag, stalled, is_late })
         });
         unstable.collect()
     }

@@ -41,12 +41,13 @@ impl Shard {
         self.service.store_mut().set_frugal(false);
         // In a cluster, the image now has this run's registration, and so all ACLs before it.
         self.request_state.authorizer.is_loading = false;
+        let topics: Vec<Uuid> = self.view.image.topics().map(|topic| topic.id).collect();
         if self.view.cluster.is_member {
-            let topics: Vec<Uuid> = self.view.image.topics().map(|topic| topic.id).collect();
             self.roles().take_all(now, &topics);
             self.replica_host().begin_scrubbing(now);
         }
         self.with_tiering(now, |host| host.begin());
+        self.with_mirroring(now, |host| host.metadata_changed(&topics));
         moves::resume(&self.view, self.service.store_mut());
         self.start_coordinators();
         self.effects.push(Effect::Listen);

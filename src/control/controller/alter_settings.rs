@@ -4,7 +4,9 @@ use core::fmt;
 use std::collections::BTreeMap;
 
 use super::setting_authors::{authors_after, without_authors};
-use super::{Answer, Batch, Decision, Policy, TOO_LARGE, own_settings, schemas_topic, tiering};
+use super::{
+    Answer, Batch, Decision, Policy, TOO_LARGE, mirroring, own_settings, schemas_topic, tiering,
+};
 use crate::config::{
     self, ClientMetricsSettings, Definition, Effect, GroupSettings, Operation, TopicSettings,
     altered_list, check_alterable,
@@ -90,7 +92,7 @@ pub(super) fn decide(
             alter(image, policy, alteration)
         };
         results.push(result.and_then(|(before, after)| {
-            let fits = batch.add(difference(alteration, &before, &after));
+            let fits = batch.add(difference((*resource_type, resource), &before, &after));
             fits.then_some(()).ok_or(AlterSettingsError::TooLarge)
         }));
     }
@@ -117,6 +119,8 @@ fn alter(
         let value = value_after(alteration.resource_type, change, after.get(&change.name))?;
         put(&mut after, &change.name, value);
     }
+    mirroring::review(image, policy, alteration, (&before, &mut after))
+        .map_err(AlterSettingsError::Setting)?;
     check_settings(image, policy, alteration, (&before, &after))?;
     let new = after.iter().filter(|(name, value)| before.get(*name) != Some(value));
     own_settings::check(image, policy, new).map_err(AlterSettingsError::Setting)?;
@@ -352,9 +356,12 @@ fn check_broker(
     check(for_all, for_this)
 }
 
-fn difference(alteration: &Alteration, before: &Settings, after: &Settings) -> Vec<MetadataRecord> {
-    let Alteration { resource_type, resource, .. } = alteration;
-    let record = |name, value| MetadataRecord::setting(*resource_type, resource, name, value);
+pub(super) fn difference(
+    (resource_type, resource): (i8, &str),
+    before: &Settings,
+    after: &Settings,
+) -> Vec<MetadataRecord> {
+    let record = |name, value| MetadataRecord::setting(resource_type, resource, name, value);
     let gone = before.keys().filter(|name| !after.contains_key(*name));
     let set = after.iter().filter(|(name, value)| before.get(*name) != Some(value));
     let gone = gone.map(|name| record(name.as_str(), None));

@@ -2,6 +2,7 @@
 
 use super::placement::{self, ALL_CORDONED, DirectoryChooser, InvalidAssignment, PARTITIONS_MAX};
 use super::{Allowance, Answer, Decision, Exhausted, Policy, schemas_topic};
+use crate::config::TopicMirror;
 use crate::metadata::{
     Image, MetadataRecord, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, Topic, tally,
 };
@@ -49,6 +50,8 @@ pub enum CreatePartitionsError {
     ShareStates,
     #[error("this topic holds the schema registry, and must have one partition")]
     Schemas,
+    #[error("the topic is mirrored: add the partitions at its source")]
+    Mirrored,
     #[error("{ALL_CORDONED}")]
     AllCordoned,
     #[error("one request may create {PARTITIONS_MAX} partitions in all: use several requests")]
@@ -57,11 +60,17 @@ pub enum CreatePartitionsError {
     Exhausted(Exhausted),
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum GrowthOrigin {
+    Client,
+    Mirror,
+}
+
 pub(super) fn decide(
     image: &Image,
     policy: &Policy<'_>,
     prng: &mut Prng,
-    topics: &[NewPartitions],
+    (origin, topics): (GrowthOrigin, &[NewPartitions]),
     validate_only: bool,
     mut allowance: Allowance,
 ) -> Decision {
@@ -81,6 +90,9 @@ pub(super) fn decide(
             SHARE_STATE_TOPIC => return Err(CreatePartitionsError::ShareStates),
             name if schemas_topic::is_guarded(image, policy.settings, name) => {
                 return Err(CreatePartitionsError::Schemas);
+            }
+            _ if origin == GrowthOrigin::Client && TopicMirror::is_mirrored(&topic.settings) => {
+                return Err(CreatePartitionsError::Mirrored);
             }
             _ => {}
         }

@@ -186,7 +186,8 @@ fn plan(
         };
         settings.insert(name.clone(), value.clone());
     }
-    super::tiering::check_topic(image, policy, [&BTreeMap::new(), &settings])
+    super::mirroring::review_new_topic(&mut settings)
+        .and_then(|()| super::tiering::check_topic(image, policy, [&BTreeMap::new(), &settings]))
         .and_then(|()| super::own_settings::check(image, policy, settings.iter()))
         .and_then(|()| schemas_topic::check_policy(image, policy, &topic.name, (None, &settings)))
         .map_err(CreateTopicError::Setting)?;

@@ -13,6 +13,7 @@ mod create_topics;
 mod delete_topics;
 mod features;
 mod maintenance;
+mod mirroring;
 mod move_partitions;
 mod own_settings;
 mod placement;
@@ -42,6 +43,7 @@ pub use self::create_partitions::{CreatePartitionsError, NewPartitions};
 pub use self::create_topics::{CreateTopicError, CreatedTopic, METADATA_LOG, NewTopic};
 pub use self::delete_topics::{DeleteTopicError, DeletedTopic, TopicReference};
 pub use self::features::{FeatureUpdate, FeatureUpdateError};
+pub use self::mirroring::{MirrorChange, MirrorRefusal, drop_repeated_marks, voter_objection};
 pub use self::move_partitions::{MovePartitionError, PartitionMoves};
 pub use self::placement::{Candidate, DirectoryChooser, InvalidAssignment};
 pub use self::reachability::Reachability;
@@ -132,6 +134,10 @@ pub enum Command {
     },
     AllocateProducerIds,
     SwapBucketSetting(Box<BucketSwap>),
+    ChangeMirrors {
+        sender: NodeId,
+        changes: Vec<MirrorChange>,
+    },
     StartBroker {
         /// The broker's registration. Its epoch is zero; the controller assigns the next one.
         broker: crate::metadata::Broker,
@@ -170,6 +176,8 @@ pub enum Answer {
     ProducerIds(ProducerId),
     /// Response to [`Command::SwapBucketSetting`]. The metadata shows the outcome.
     Swapped,
+    /// Response to [`Command::ChangeMirrors`].
+    MirrorsChanged(Vec<MirrorRefusal>),
     /// Response to [`Command::StartBroker`].
     Started,
     /// Response to [`Command::SetOffline`].
@@ -236,6 +244,7 @@ pub fn decide(image: &Image, policy: &Policy<'_>, prng: &mut Prng, command: &Com
             delete_topics::decide(image, policy, topics, *allowance)
         }
         Command::CreatePartitions { topics, validate_only, allowance } => {
+            let topics = (create_partitions::GrowthOrigin::Client, &topics[..]);
             create_partitions::decide(image, policy, prng, topics, *validate_only, *allowance)
         }
         Command::AlterSettings { alterations, validate_only } => {
@@ -265,6 +274,9 @@ pub fn decide(image: &Image, policy: &Policy<'_>, prng: &mut Prng, command: &Com
         Command::SwapBucketSetting(swap) => {
             let records = Vec::from_iter(swap.decide(image, policy.broker));
             Decision { records, answer: Answer::Swapped }
+        }
+        Command::ChangeMirrors { sender, changes } => {
+            mirroring::decide(image, policy, prng, (*sender, changes))
         }
         Command::StartBroker { broker, unclean } => start::decide(image, broker, *unclean),
         Command::SetOffline { log_directory } => {

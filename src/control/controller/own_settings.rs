@@ -50,7 +50,7 @@ fn needed_level(name: &str, value: &str) -> Option<(&'static str, i16)> {
     }
 }
 
-fn check_nodes(
+pub(super) fn check_nodes(
     image: &Image,
     policy: &Policy<'_>,
     name: &str,

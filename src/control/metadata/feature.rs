@@ -56,7 +56,7 @@ pub const FEATURES: [Feature; 5] = [
 const CLUSTER_FEATURES: [Feature; 3] = [
     Feature { name: ELIGIBLE_LEADERS_VERSION, level_min: 0, level_max: 1 },
     Feature { name: KRAFT_VERSION, level_min: 0, level_max: 1 },
-    Feature { name: MILLSTREAM_REPLICATION, level_min: 0, level_max: SCHEMAS_LEVEL },
+    Feature { name: MILLSTREAM_REPLICATION, level_min: 0, level_max: MIRRORING_LEVEL },
 ];
 
 /// The features with which a node of a cluster registers.
@@ -105,6 +105,8 @@ pub const FORMAT_11_LEVEL: i16 = 4;
 pub const DELIVERY_LEVEL: i16 = 5;
 /// A node that supports this level of [`MILLSTREAM_REPLICATION`] knows the validation of schema ids.
 pub const SCHEMAS_LEVEL: i16 = 6;
+/// A node that supports this level of [`MILLSTREAM_REPLICATION`] knows mirrors.
+pub const MIRRORING_LEVEL: i16 = 7;
 /// A pseudo-feature that is never enabled. A node lists it in its registration if it runs the schema
 /// registry.
 pub const MILLSTREAM_REGISTRY: &str = "millstream.registry";

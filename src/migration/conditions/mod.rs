@@ -3,6 +3,7 @@
 
 mod kafka;
 mod millstream;
+mod mirrors;
 #[cfg(test)]
 mod tests;
 

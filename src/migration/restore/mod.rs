@@ -4,6 +4,7 @@
 //! start, as after the loss of a disk.
 
 mod history;
+mod mirrors;
 mod moment;
 mod objects;
 mod role;
@@ -422,6 +423,7 @@ impl RestorePlan {
             MetadataRecord::ProducerIds { next: self.fence.0 },
             role.record(self.cluster_id),
         ];
+        records.extend(self.mirror_records());
         for topic in self.image.topics() {
             let Some(restored) = moment::named(&self.topics, &topic.name) else {
                 records.push(MetadataRecord::TopicRemoval { id: topic.id });

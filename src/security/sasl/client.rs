@@ -11,6 +11,7 @@ use super::scram::{self, ScramHash};
 use super::{GSSAPI, OAUTHBEARER, PLAIN};
 use crate::SecurityError;
 use crate::config::SecurityOptions;
+use crate::connector::ONLY_GIVEN;
 
 const MECHANISMS: [&str; 5] = [PLAIN, "SCRAM-SHA-256", "SCRAM-SHA-512", OAUTHBEARER, GSSAPI];
 
@@ -71,6 +72,12 @@ impl SaslClient {
         let name = mechanism_name(options)?;
         let mechanism: Box<dyn ClientMechanism> = match name {
             OAUTHBEARER => Box::new(TokenClient::load(options)?),
+            GSSAPI if options.get(ONLY_GIVEN).is_some() => {
+                return Err(SecurityError(
+                    "set sasl.mechanism to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER"
+                        .to_owned(),
+                ));
+            }
             GSSAPI => Box::new(KerberosClient::load(options)?),
             _ => with_password(options, name)?,
         };

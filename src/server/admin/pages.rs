@@ -8,6 +8,7 @@ use hyper::body::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::{Response, StatusCode, Uri};
 
+use crate::figures::NodeMirrors;
 use crate::lag::{AskLeaders, Lag};
 use crate::observer::Observer;
 use crate::shard::Stage;
@@ -126,6 +127,9 @@ fn metrics(
     let pulse = observer.pulse(PATIENCE)?;
     let figures = observer.history().objectives(&pulse);
     text += &exposition::objectives(&figures);
+    let first = &reports.first()?.shard;
+    let mirrors = if first.has_mirrors { NodeMirrors::read(observer)? } else { Default::default() };
+    text += &exposition::mirrors(&mirrors, first.node);
     if has_kafka_names {
         text += &exposition::kafka_names(&reports, &lags);
     }

@@ -21,7 +21,7 @@ struct Behind {
 
 impl Behind {
     fn add(&mut self, other: &Self) {
-        self.records += other.records;
+        self.records = self.records.saturating_add(other.records);
         self.seconds = self.seconds.into_iter().chain(other.seconds).reduce(f64::max);
     }
 }

@@ -88,7 +88,9 @@ fn write_groups(page: &mut Page, reports: &[Arc<CoreReport>], lags: &[Lag<'_>]) 
         partitions.push((partition, [committed, behind]));
         let topic = format!("{{{labels}}}");
         match topics.last_mut().filter(|(last, _)| *last == topic) {
-            Some((_, sums)) => *sums = [sums[0] + committed, sums[1] + behind],
+            Some((_, sums)) => {
+                *sums = [sums[0].saturating_add(committed), sums[1].saturating_add(behind)]
+            }
             None => topics.push((topic, [committed, behind])),
         }
     }

@@ -5,6 +5,7 @@ mod cluster;
 mod devices;
 mod groups;
 mod kafka;
+mod mirrors;
 mod objectives;
 mod page;
 mod process;
@@ -20,13 +21,13 @@ use std::sync::Arc;
 
 use self::page::Page;
 use super::client_metrics::{Families, Family};
-use super::figures::ObjectiveFigures;
+use super::figures::{NodeMirrors, ObjectiveFigures};
 use super::lag::Lag;
 use super::observer::{CoreReport, Timestamps};
 use crate::metrics::{Histogram, Metrics, Times};
 use crate::protocol::{ApiKey, ErrorCode};
 use crate::shard::{Pool, Report};
-use crate::types::{ClientFault, Timestamp};
+use crate::types::{ClientFault, NodeId, Timestamp};
 
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -76,6 +77,12 @@ pub(super) fn kafka_names(reports: &[Arc<CoreReport>], lags: &[Lag<'_>]) -> Stri
 pub(super) fn objectives(figures: &ObjectiveFigures) -> String {
     let mut page = Page::default();
     objectives::write(&mut page, figures);
+    page.into_text()
+}
+
+pub(super) fn mirrors(figures: &NodeMirrors, node: NodeId) -> String {
+    let mut page = Page::default();
+    mirrors::write(&mut page, figures, node.get());
     page.into_text()
 }
 

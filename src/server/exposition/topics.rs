@@ -45,8 +45,9 @@ impl Topic {
     fn add(&mut self, other: &Self) {
         self.partitions += other.partitions;
         self.segments += other.segments;
-        self.starts += other.starts;
-        self.ends += other.ends;
+        // The source of a mirror chooses these offsets.
+        self.starts = self.starts.saturating_add(other.starts);
+        self.ends = self.ends.saturating_add(other.ends);
         self.size_bytes += other.size_bytes;
         self.appended_bytes += other.appended_bytes;
         self.removed_segments += other.removed_segments;

@@ -211,6 +211,8 @@ pub struct TopicLoad {
     /// `None` in the first answer, since a rate needs two.
     pub bytes_per_second: Option<f64>,
     pub records_per_second: Option<f64>,
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub is_mirrored: bool,
 }
 
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
@@ -221,6 +223,8 @@ pub struct TopicFigures {
     pub clients: Vec<ConnectedClient>,
     /// The produce requests of each interval, with its end. `None` from an older release.
     pub latency: Option<Vec<(i64, SparseHistogram)>>,
+    /// The mirror that keeps the topic read-only.
+    pub mirror: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

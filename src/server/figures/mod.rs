@@ -6,6 +6,7 @@ mod culprits;
 mod documents;
 mod groups;
 mod history;
+mod mirrors;
 mod topic_latency;
 mod topics;
 
@@ -26,6 +27,9 @@ pub use self::documents::{
 };
 use self::history::TICK_MILLIS;
 pub(crate) use self::history::{BrokerPulse, History};
+pub use self::mirrors::{
+    CopyFigures, MirrorFigures, MirrorTopicFigures, NodeMirrors, SourceRetention, lost_offsets,
+};
 use self::topic_latency::TopicLatencies;
 use self::topics::TopicMeter;
 use crate::clock;
@@ -116,6 +120,10 @@ impl FigureKeeper {
             return Some(Arc::clone(document));
         }
         let (document, items) = self.compose(&query)?;
+        // `mirror promote` decides by this document, so it is never reused.
+        if query == FigureQuery::Mirrors {
+            return Some(document);
+        }
         // Time spent waiting for a busy core is no cost, so the reuse is bounded by the work too.
         let cost = begun.elapsed().min(Duration::from_micros(2 * items as u64));
         let least = if query == FigureQuery::Topics { RATES_REUSE_MIN } else { Duration::ZERO };
@@ -164,6 +172,7 @@ impl FigureKeeper {
                 (json(&groups)?, groups.len())
             }
             FigureQuery::Group(id) => (json(&groups::figures(observer, id)?)?, 0),
+            FigureQuery::Mirrors => (json(&NodeMirrors::read(observer)?)?, 0),
         })
     }
 }

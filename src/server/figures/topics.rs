@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::PATIENCE;
 use super::documents::{ConnectedClient, PartitionExtent, TopicFigures, TopicLoad};
+use crate::config::TopicMirror;
 use crate::observer::Observer;
 use crate::request::TopicUse;
 use crate::shard::{ReportScope, TopicClient};
@@ -35,6 +36,7 @@ impl TopicMeter {
         for it in reports.iter().flat_map(|report| &report.shard.partitions) {
             let load = loads.entry(Arc::clone(&it.topic.name)).or_default();
             load.size_bytes += it.size_bytes;
+            load.is_mirrored = TopicMirror::is_mirrored(&it.topic.settings);
             if !it.is_leader {
                 continue;
             }
@@ -61,6 +63,8 @@ pub(super) fn figures(observer: &Observer, name: &str) -> Option<TopicFigures> {
     let scope = ReportScope::Topics(Arc::new(BTreeSet::from([name.to_owned()])));
     let reports = observer.report_on(&scope, PATIENCE)?;
     let led = reports.iter().flat_map(|report| &report.shard.partitions).filter(|it| it.is_leader);
+    let settings = led.clone().next().map(|it| &*it.topic.settings);
+    let settings = settings.filter(|it| TopicMirror::is_mirrored(it));
     let partitions = led.map(|it| PartitionExtent {
         partition: it.partition.get(),
         start: it.log_start_offset.get(),
@@ -78,6 +82,7 @@ pub(super) fn figures(observer: &Observer, name: &str) -> Option<TopicFigures> {
         partitions: partitions.collect(),
         clients: clients.take(CLIENTS_MAX).collect(),
         latency: None,
+        mirror: settings.and_then(|it| it.get(TopicMirror::NAME).cloned()),
     })
 }
 

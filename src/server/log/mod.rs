@@ -32,6 +32,7 @@ const CLOCK_SET_FORWARD: &str = "the clock was set forward: for an hour, nothing
 
 /// Rate limiters shared by all shards, since a client's connections can land on any shard.
 static BUCKET: Mutex<Limiter<String>> = Mutex::new(Limiter::new());
+static MIRRORS: Mutex<Limiter<String>> = Mutex::new(Limiter::new());
 static CLIENTS: Mutex<Limiter<(ClientFault, IpAddr)>> = Mutex::new(Limiter::new());
 static CLUSTER: Mutex<Limiter<String>> = Mutex::new(Limiter::new());
 static DEAD_LETTERS: Mutex<Limiter<(String, bool)>> = Mutex::new(Limiter::new());
@@ -71,6 +72,9 @@ impl Log {
             }
             Event::Cluster(_) => Some(LeftOut::default()),
             Event::ClusterProblem(text) => admit(&CLUSTER, now, text.clone()),
+            Event::MirrorProblem(text) | Event::MirrorNews(text) => {
+                admit(&MIRRORS, now, text.clone())
+            }
             Event::BucketProblem(text) => admit(&BUCKET, now, text.clone()),
             _ if self.is_news(now, &event) => {
                 self.remember(now, event.clone());
@@ -211,6 +215,8 @@ fn line(shard: ShardId, event: &Event, omitted: LeftOut) {
         Event::Recovered { partitions } => log!(debug, shard, partitions, "recovered"),
         Event::Cluster(text) => log!(info, shard, "{text}"),
         Event::ClusterProblem(text) => log!(warn, shard, "{text}"),
+        Event::MirrorProblem(text) => log!(warn, shard, "{}", text.replace(char::is_control, " ")),
+        Event::MirrorNews(text) => log!(info, shard, "{}", text.replace(char::is_control, " ")),
         Event::BucketProblem(text) => log!(warn, shard, "tiered storage: {text}"),
         Event::Serving => log!(debug, shard, "serving"),
         Event::Stopping => log!(debug, shard, "stopping"),

@@ -5,6 +5,7 @@ mod credentials;
 mod own_listener;
 mod renewable;
 mod replaced;
+mod sources;
 mod trial;
 mod variables;
 
@@ -25,7 +26,8 @@ pub(crate) use self::audit_log::AuditLog;
 pub(crate) use self::credentials::{LoginCredentials, StoredCredentials};
 use self::renewable::{Demanded, Renew, Renewable};
 use self::replaced::ReplacedPasswords;
-use crate::config::{BrokerSettings, Outgoing, Place, SecurityOptions};
+use self::sources::SourceConnectors;
+use crate::config::{BrokerSettings, MirrorSource, Outgoing, Place, SecurityOptions};
 use crate::metadata::CarriedRecords;
 use crate::types::Timestamp;
 
@@ -57,6 +59,7 @@ pub struct Security {
     of_file: Arc<BrokerSettings>,
     ignores_alterations: bool,
     replaced: ReplacedPasswords,
+    sources: SourceConnectors,
     /// The first shard's settings, and its ACLs and credentials once it serves.
     latest: Mutex<(Arc<BrokerSettings>, Option<CarriedRecords>)>,
     /// Set once `latest` has the stored alterations.
@@ -254,6 +257,7 @@ impl Security {
             of_file: Arc::clone(settings),
             ignores_alterations,
             replaced: ReplacedPasswords::new(root),
+            sources: SourceConnectors::default(),
             configurations: Configurations::load(settings)?,
             latest: Mutex::new((Arc::clone(settings), None)),
             has_read_alterations: AtomicBool::new(false),
@@ -275,6 +279,14 @@ impl Security {
             started.map_err(|error| SecurityError(format!("cannot start a thread: {error}")))?;
         }
         Ok(security)
+    }
+
+    /// It may read files.
+    pub(crate) fn source_connector(
+        &self,
+        source: &MirrorSource,
+    ) -> Result<Arc<Connector>, SecurityError> {
+        self.sources.of(source, &self.settings())
     }
 
     /// Whether any listener has TLS or SASL.

@@ -17,7 +17,7 @@ const MISPLACED: &str = "an alteration can use the variable of a config provider
     value, or as the password of a user_NAME option";
 
 /// The environment, and regular files of a bounded size.
-struct BoundedProcess;
+pub(super) struct BoundedProcess;
 
 impl Surroundings for BoundedProcess {
     fn variable(&self, name: &str) -> Result<String, String> {

@@ -97,8 +97,9 @@ impl Active {
 
     /// Whether a batch has to start a new segment (as Kafka's `LogSegment.shouldRoll`).
     pub(super) fn is_full_for(&self, header: &BatchHeader, settings: &LogSettings) -> bool {
+        let too_far = header.last_offset().get() - self.base().get() > i64::from(i32::MAX);
         if self.size == Position::ZERO {
-            return false;
+            return too_far;
         }
         let bytes = header.total_bytes() as u64;
         let too_large = self.size.get() + bytes > settings.segment_bytes;
@@ -107,7 +108,6 @@ impl Active {
             u64::try_from(age)
                 .is_ok_and(|age| u128::from(age) > settings.segment_age_max.as_millis())
         });
-        let too_far = header.last_offset().get() - self.base().get() > i64::from(i32::MAX);
         let offsets_full = self.offsets.bytes() + offset_index::ENTRY_BYTES;
         let times_full = self.times.bytes() + time_index::ENTRY_BYTES;
         let index_full = offsets_full.max(times_full) as u64 > settings.index_bytes_max;

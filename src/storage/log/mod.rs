@@ -374,20 +374,6 @@ impl Log {
         self.tail.set_size(self.tail.size().min(size));
     }
 
-    fn roll(
-        &mut self,
-        base: Offset,
-        snapshot: impl FnOnce() -> Option<Vec<u8>>,
-        chunks: &mut Chunks,
-    ) {
-        if let Some(active) = self.active.take() {
-            self.seal(active, base, snapshot());
-        }
-        let serial = self.take_serial();
-        self.active = Some(Active::new(base, serial));
-        self.tail.start_segment(base, chunks);
-    }
-
     fn seal(&mut self, active: Active, end_offset: Offset, snapshot: Option<Vec<u8>>) {
         let mut sealing = active.seal(end_offset, snapshot);
         sealing.index_aborted(&self.aborted);
@@ -588,8 +574,9 @@ impl Log {
         for sealing in &mut self.sealing {
             let end = sealing.size.get();
             sealing.writer.allow_writes(may_write);
-            may_write = self.durable_end
-                >= Place { segment_base_offset: sealing.base(), position: sealing.size };
+            may_write = !self.awaits_first_commit
+                && self.durable_end
+                    >= Place { segment_base_offset: sealing.base(), position: sealing.size };
             sealing.writer.pump(&self.directory, &self.tail, end, queue);
             if sealing.is_writing_data() {
                 // Advance here too: if all data is already written, no completion will do so.

@@ -1,9 +1,32 @@
-//! Lets one job at a time take the sealed segments, to replace them or to move them.
+//! Seals segments, and lets one job at a time take them, to replace them or to move them.
 
 use super::{Active, Chunks, Directory, Log, LogDirectory, Names, SealedSegment};
 use crate::types::{Offset, Position};
 
 impl Log {
+    /// Seals the active segment, and begins one at `base`.
+    pub(super) fn roll(
+        &mut self,
+        base: Offset,
+        snapshot: impl FnOnce() -> Option<Vec<u8>>,
+        chunks: &mut Chunks,
+    ) {
+        // An empty segment spans a gap that is too wide for an index. Checkpoints and truncations
+        // rely on a segment for each offset from the log start on.
+        if self.active.is_none() && base > self.end_offset {
+            self.begin_segment(self.end_offset, chunks);
+        }
+        if let Some(active) = self.active.take() {
+            self.seal(active, base, snapshot());
+        }
+        self.begin_segment(base, chunks);
+    }
+
+    fn begin_segment(&mut self, base: Offset, chunks: &mut Chunks) {
+        self.active = Some(Active::new(base, self.take_serial()));
+        self.tail.start_segment(base, chunks);
+    }
+
     /// The segments that may be compacted: sealed, and before the durable checkpoint.
     pub fn compactable(&self) -> impl Iterator<Item = &SealedSegment> {
         self.sealed.iter().filter(|segment| segment.base_offset < self.checkpointed)

@@ -127,7 +127,8 @@ impl AbortedSearch {
 impl Log {
     /// Records the transaction whose abort marker has just been appended.
     pub fn index_aborted(&mut self, aborted: AbortedTransaction) {
-        assert_eq!(aborted.marker_offset.plus(1), self.end_offset);
+        // The header of a copied marker may claim several offsets.
+        assert!(aborted.marker_offset < self.end_offset);
         self.aborted.push(aborted);
     }
 

@@ -16,6 +16,8 @@ use crate::types::{Now, Offset, Position};
 /// Read limit for a producer snapshot file. Even a snapshot with the maximum number of producers is
 /// smaller.
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
+/// A segment that spans more offsets may end with a copied gap that was too wide for an index.
+const FAR_GAP_OFFSETS: i64 = 1 << 30;
 const BOOKMARKS_PER_SEGMENT: u64 = 1024;
 /// Minimum log bytes between two bookmarks (in-memory producer snapshots), per producer. Keeps the
 /// cost of the snapshots small compared with the batches.
@@ -99,10 +101,11 @@ impl CutSearch {
     /// batch, so the search has to find that batch. Returns true if the search was restarted.
     fn step_back(&mut self, partition: &Partition) -> bool {
         let (log, base) = (&partition.log, self.kept.segment());
-        let may_follow_gap = self.kept.size() == Position::ZERO
-            && base > log.start_offset()
-            && base <= partition.first_dirty_offset;
-        let earlier = log.segment_of(base.plus(-1)).filter(|_| may_follow_gap);
+        let is_at_base = self.kept.size() == Position::ZERO && base > log.start_offset();
+        let may_end_with_gap = |earlier: &Offset| {
+            base <= partition.first_dirty_offset || base > earlier.plus(FAR_GAP_OFFSETS)
+        };
+        let earlier = log.segment_of(base.plus(-1)).filter(|it| is_at_base && may_end_with_gap(it));
         earlier.map(|segment| *self = Self::in_segment(partition, self.offset, segment)).is_some()
     }
 

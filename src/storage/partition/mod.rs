@@ -45,6 +45,27 @@ pub enum Durability {
     Memory,
 }
 
+/// How mirroring restricts the writers of a partition.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum CopyMode {
+    /// An ordinary or a switched topic.
+    #[default]
+    Writable,
+    /// Only the markers of this cluster's transactions are appended.
+    Draining,
+    /// Only the source's batches are appended. A paused topic has this mode too.
+    Copying,
+    /// Only the batches that end the copy are appended.
+    Switching,
+}
+
+impl CopyMode {
+    /// Whether the partition's producers and open transactions belong to another cluster.
+    pub fn is_copy(self) -> bool {
+        matches!(self, Self::Copying | Self::Switching)
+    }
+}
+
 /// The resolved topic settings that a partition needs.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct PartitionSettings {
@@ -59,6 +80,7 @@ pub struct PartitionSettings {
     /// Set for a partition of an internal topic, whose appends may use the disk reserve when the
     /// device is full.
     pub is_internal: bool,
+    pub copy: CopyMode,
 }
 
 /// The offset and place just after a batch.

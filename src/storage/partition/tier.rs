@@ -33,6 +33,8 @@ pub struct ReplicaTier {
     /// The log start offset when tiering was turned on, if that happened in this run; otherwise 0.
     /// The bucket is not expected to have earlier records.
     pub untiered_start: Offset,
+    /// On the leader of a copy: the source's log start offset, which the manifest has to follow.
+    pub source_start: Offset,
 }
 
 impl ReplicaTier {

@@ -1,9 +1,9 @@
 //! The inputs and results of an append, and the checks of a batch against its partition.
 
-use super::Reply;
+use super::{Reply, copies};
 use crate::partition::{Marker, MarkerFenced, Partition, ProducerBatch, SequenceCheck};
 use crate::record::BatchHeader;
-use crate::types::{Instant, NodeId, Offset, ProducerEpoch, Timestamp};
+use crate::types::{Instant, LeaderEpoch, NodeId, Offset, ProducerEpoch, Timestamp};
 
 /// The result of a successful append.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -62,6 +62,8 @@ pub enum AppendError {
     LogEndMoved,
     /// The schema registry cannot tell now whether the batch's schema ids exist.
     SchemasUnavailable,
+    /// The topic's state of mirroring does not allow this kind of append.
+    Mirrored,
 }
 
 pub type AppendAnswer = Result<Appended, AppendError>;
@@ -97,6 +99,13 @@ pub(super) enum AppendClass {
         /// Set if the fetch response is large enough for a round.
         is_bulk: bool,
     },
+    /// A batch that the leader of a mirrored partition appends at the offsets of its header. The
+    /// first two fields are as for a follower.
+    Copy {
+        after: Offset,
+        is_bulk: bool,
+        leader_epoch: LeaderEpoch,
+    },
 }
 
 /// The immediate outcome of an append.
@@ -111,6 +120,20 @@ pub enum Outcome {
 }
 
 impl AppendClass {
+    pub(super) fn obeys_barriers(&self) -> bool {
+        matches!(self, Self::Ordinary | Self::Conditional | Self::Copy { .. })
+    }
+
+    #[inline]
+    pub(super) fn keeps_offsets(&self) -> bool {
+        matches!(self, Self::Follower { .. } | Self::Copy { .. })
+    }
+
+    #[inline]
+    pub(super) fn is_bulk(&self) -> bool {
+        matches!(self, Self::Follower { is_bulk: true, .. } | Self::Copy { is_bulk: true, .. })
+    }
+
     /// Validates a batch's header against the partition. Returns the batch that it duplicates, if
     /// any.
     #[inline]
@@ -134,6 +157,9 @@ impl AppendClass {
             }
             let ascends = after == partition.end().offset && header.base_offset >= after;
             return if ascends { Ok(None) } else { Err(AppendError::OutOfOrder) };
+        }
+        if let Self::Copy { after, leader_epoch, .. } = *self {
+            return copies::check_copy(partition, header, after, leader_epoch).map(|()| None);
         }
         if matches!(self, Self::Conditional)
             && (header.base_offset, header.leader_epoch)

@@ -6,12 +6,12 @@ use super::lane::{
     Commit, CommitLane, Committer, Lack, LaneIndex, PendingBatch, Queued, ReserveKind,
 };
 use super::table::Claim;
-use super::{AppendError, Appended, Batch, Outcome, Owner, Reply, Store, StoreEvent};
+use super::{AppendError, Appended, Batch, Outcome, Owner, Reply, Store, StoreEvent, copies};
 use crate::io::{FreeSpace, MemoryRange};
-use crate::partition::{Marker, ProducerBatch};
+use crate::partition::{CopyMode, Marker, ProducerBatch};
 use crate::planted::{Bug, planted};
-use crate::record::{BatchHeader, Batches, HEADER_BYTES};
-use crate::types::{Now, Timestamp, TopicPartition};
+use crate::record::{BatchHeader, Batches, HEADER_BYTES, is_producer_reset, producer_reset};
+use crate::types::{LeaderEpoch, Now, Offset, Timestamp, TopicPartition};
 use crate::wal::Logged;
 
 /// Allowance for the entry headers, blocks and chunks that appends need beyond their own bytes.
@@ -104,12 +104,113 @@ impl Store {
         response_bytes: usize,
         now: Now,
     ) -> Result<(), AppendError> {
+        self.append_at_offsets(slot, batches, response_bytes, None, now)
+    }
+
+    /// As [`Store::append_fetched`], on the leader of a topic that is being copied. The batches must
+    /// have valid checksums. They get this leader's epoch.
+    ///
+    /// # Errors
+    ///
+    /// A batch was refused, and so were all later ones. Only `OutOfOrder` and `TransactionOpen` are
+    /// faults of the batches.
+    pub fn append_mirrored(
+        &mut self,
+        slot: u32,
+        batches: &[u8],
+        response_bytes: usize,
+        now: Now,
+    ) -> Result<(), AppendError> {
+        let epoch = self.epoch_for(slot, CopyMode::Copying)?;
+        if self.has_queued_copies(slot) {
+            return Err(AppendError::LogEndMoved);
+        }
+        if !Batches::new(batches).all(|it| copies::has_possible_offsets(it.header())) {
+            return Err(AppendError::OutOfOrder);
+        }
+        self.append_at_offsets(slot, batches, response_bytes, Some(epoch), now)
+    }
+
+    /// Whether copied batches wait for room. They may still be refused, without an event.
+    pub fn has_queued_copies(&self, slot: u32) -> bool {
+        self.table[slot].unsettled.queued > 0
+    }
+
+    /// Moves a copy's log start offset towards the source's, up to the high watermark. Returns
+    /// whether it has arrived. A tiered log arrives when its manifest is next written.
+    pub fn follow_source_start(&mut self, slot: u32, start: Offset, _now: Now) -> bool {
+        if self.leads(slot) && self.table[slot].settings.copy.is_copy() && !self.is_stopping {
+            let partition = &mut self.table[slot];
+            if partition.settings.tiering.is_on() {
+                let stored = partition.high_watermark().offset.min(partition.durable_end().offset);
+                partition.tier.source_start = partition.tier.source_start.max(start.min(stored));
+            } else {
+                self.follow_log_start(slot, start);
+            }
+        }
+        self.table[slot].log_start() >= start
+    }
+
+    /// Lets an empty copy begin at a higher offset, which must not lie inside a batch of the source.
+    /// Call it until it returns `true`.
+    ///
+    /// A leader's log is never replaced. It gets a reset just before `offset`, because the skipped
+    /// offsets may have had markers or a reset. The log start then passes that batch.
+    pub fn begin_copy_at(&mut self, slot: u32, offset: Offset, now: Now) -> bool {
+        let (start, end) = (self.table[slot].log_start(), self.table[slot].end().offset);
+        if start == end && end < offset {
+            let reset = producer_reset(offset.plus(-1), Timestamp::NONE);
+            // After a refusal, the next call tries again.
+            _ = self.append_mirrored(slot, &reset, 0, now);
+        }
+        self.table[slot].end().offset == offset
+            && (self.follow_source_start(slot, offset, now)
+                || self.table[slot].tier.source_start >= offset)
+    }
+
+    /// Aborts the open transactions of a switching partition, and appends the reset. Call it until
+    /// it returns the log end, which the high watermark and the durable end then have to reach.
+    ///
+    /// # Errors
+    ///
+    /// A batch was refused. The next call continues there.
+    pub fn end_copy(&mut self, slot: u32, now: Now) -> Result<Option<Offset>, AppendError> {
+        let (epoch, partition) = (self.epoch_for(slot, CopyMode::Switching)?, &self.table[slot]);
+        if !self.has_queued_copies(slot) && !copies::ends_with_reset(partition) {
+            let batches =
+                partition.producers.closing_batches(partition.end().offset, now.timestamp);
+            self.append_at_offsets(slot, &batches, 0, Some(epoch), now)?;
+        }
+        let has_ended = !self.has_queued_copies(slot) && copies::ends_with_reset(&self.table[slot]);
+        Ok(has_ended.then(|| self.table[slot].end().offset))
+    }
+
+    /// The leader epoch of a partition that is led here and has `mode`.
+    fn epoch_for(&self, slot: u32, mode: CopyMode) -> Result<LeaderEpoch, AppendError> {
+        match &self.table[slot] {
+            _ if !self.leads(slot) => Err(AppendError::NotHere),
+            partition if partition.settings.copy != mode => Err(AppendError::Mirrored),
+            partition => Ok(partition.leader_epoch),
+        }
+    }
+
+    /// `led_in` is the epoch of a copy's leader, and `None` on a follower.
+    fn append_at_offsets(
+        &mut self,
+        slot: u32,
+        batches: &[u8],
+        response_bytes: usize,
+        led_in: Option<LeaderEpoch>,
+        now: Now,
+    ) -> Result<(), AppendError> {
         let is_bulk = Committer::is_bulk(batches.len(), response_bytes, &self.config);
         let mut after = self.table[slot].end().offset;
         let (mut position, mut rest) = (0, None);
         for fetched in Batches::new(batches) {
             let (mut header, body) = (*fetched.header(), fetched.stored_section());
-            if planted(Bug::StampFollowerEpoch) {
+            if (led_in.is_some() && !planted(Bug::MirrorKeepsSourceEpoch))
+                || planted(Bug::StampFollowerEpoch)
+            {
                 header.leader_epoch = self.table[slot].leader_epoch;
             }
             let keep = || {
@@ -118,7 +219,10 @@ impl Store {
                 let body_start = position - *start + HEADER_BYTES;
                 copy.slice(body_start..body_start + body.len())
             };
-            let class = AppendClass::Follower { after, is_bulk };
+            let class = match led_in {
+                Some(leader_epoch) => AppendClass::Copy { after, is_bulk, leader_epoch },
+                None => AppendClass::Follower { after, is_bulk },
+            };
             let batch = Batch { header: &header, body, log_append_time: None };
             let outcome = self.append_or_queue_as(&class, slot, &batch, keep, None, now);
             if let Outcome::Answered(Err(error)) = outcome {
@@ -127,7 +231,8 @@ impl Store {
             (after, position) = (header.next_offset(), position + header.total_bytes());
             let partition = &mut self.table[slot];
             partition.unsettled.queued += u32::from(outcome == Outcome::NoRoom);
-            if !partition.acknowledges_from_memory(&header) {
+            // After the switch, no leader would append a lost reset again.
+            if !partition.acknowledges_from_memory(&header) || is_producer_reset(&header) {
                 partition.unsettled.end = after;
             }
         }
@@ -191,6 +296,11 @@ impl Store {
             partition.producers.refused(batch.header, now);
             return Outcome::Answered(Err(AppendError::NotHere));
         }
+        if partition.settings.copy != CopyMode::Writable
+            && copies::refuses(class, partition, batch.header)
+        {
+            return Outcome::Answered(Err(AppendError::Mirrored));
+        }
         if self.roles.checks_appends()
             && let Err(error) =
                 self.roles.admit(class, partition, batch.header, reply, now, &mut self.out)
@@ -210,9 +320,7 @@ impl Store {
         match class.check(&mut self.table[slot], batch.header) {
             Ok(None) => {}
             Ok(Some(original)) => return self.duplicate(slot, batch, original, reply),
-            Err(error) if matches!(class, AppendClass::Follower { .. }) => {
-                return Outcome::Answered(Err(error));
-            }
+            Err(error) if class.keeps_offsets() => return Outcome::Answered(Err(error)),
             Err(error) => {
                 return Outcome::Answered(Err(self.soften_refusal(error, slot, batch.header, now)));
             }
@@ -233,7 +341,7 @@ impl Store {
             }
             is_beside_stall = self.committer.lanes().iter().any(CommitLane::is_stalled);
         }
-        let is_bulk = matches!(class, AppendClass::Follower { is_bulk: true, .. });
+        let is_bulk = class.is_bulk();
         let Self { config, directories, tails, table, out, .. } = self;
         let defers = self.committer.defers(slot, batch.header, is_bulk, config, directories, table);
         // A hung lane may have exceeded its share by a batch. The others still get theirs.
@@ -282,7 +390,9 @@ impl Store {
     ) -> Outcome {
         let partition = &self.table[slot];
         let prepared = match class {
-            AppendClass::Follower { .. } => partition.place(*batch.header),
+            AppendClass::Follower { .. } | AppendClass::Copy { .. } => {
+                partition.place(*batch.header)
+            }
             _ => partition.prepare(batch.header, batch.log_append_time),
         };
         let (head, unreserved) = (prepared.header.encode(), partition.log.unreserved_bytes());
@@ -467,7 +577,7 @@ impl Store {
                 None => Outcome::Answered(Err(AppendError::NotHere)),
             };
             if let Some(slot) = slot.filter(|_| reply.is_none() && outcome != Outcome::NoRoom) {
-                // Only a follower's batches are queued without a reply.
+                // Only fetched and copied batches are queued without a reply.
                 self.table[slot].unsettled.queued -= 1;
             }
             match outcome {

@@ -19,6 +19,7 @@ mod allowance;
 mod append;
 mod appending;
 mod background;
+mod copies;
 mod directories;
 mod disk_work;
 mod figures;
@@ -66,6 +67,7 @@ use crate::types::{Instant, Now, Offset, ShardId};
 use crate::wal::WalLimits;
 
 pub use self::append::{AppendAnswer, AppendError, Appended, Batch, Outcome};
+pub use self::copies::COPIED_OFFSETS_BELOW;
 pub use self::directories::{DirectorySpace, RESERVE_PREFIX, RESERVE_SHARDS_MAX};
 pub use self::disk_work::DiskWork;
 pub use self::figures::StoreFigures;

@@ -114,6 +114,9 @@ impl RecordedState<'_> {
             .map(|it| format::EndedTransaction::new(it.first_offset.get(), it.marker_offset.get()))
             .collect();
         let ended = (!ended.is_empty()).then(|| builder.create_vector(&ended));
+        let resets = self.producers.resets();
+        let resets = (!resets.is_empty())
+            .then(|| builder.create_vector_from_iter(resets.iter().map(|it| it.get())));
         let (timestamp, offset) = log.largest.unwrap_or((Timestamp::NONE, Offset::new(-1)));
         let record = format::Partition::create(
             builder,
@@ -136,6 +139,7 @@ impl RecordedState<'_> {
                 first_timestamp: log.first_timestamp.unwrap_or(Timestamp::NONE).get(),
                 aborted,
                 ended,
+                resets,
                 high_watermark: self.high_watermark.map_or(-1, Offset::get),
                 truncation_sequence: self.truncation_sequence.get(),
             },
@@ -152,6 +156,7 @@ pub(super) fn bytes_max(partition: &Partition, producers: usize, aborted: usize)
     let tables = 1 + partition.producers.len() + producers;
     let structs = partition.log.recently_aborted(Offset::ZERO).len()
         + aborted
+        + partition.producers.resets().len()
         + partition.epochs.entries().len()
         + partition.producers.ended_transactions().count();
     tables * TABLE_BYTES_MAX + structs * size_of::<format::AbortedTransaction>()
@@ -280,6 +285,9 @@ fn decode_producers(record: &format::Partition<'_>, now: Now) -> Option<Producer
             first_offset: optional(ended.first_offset())?,
             marker_offset: optional(ended.marker_offset())?,
         });
+    }
+    for reset in record.resets().into_iter().flatten() {
+        producers.restore_reset(optional(reset).filter(|_| reset < record.end_offset())?);
     }
     Some(producers)
 }

@@ -24,6 +24,8 @@ pub enum Destination {
     DeadLetters,
     /// The host of tiered storage. The key identifies one of its questions.
     Tiering,
+    /// A part of mirroring, which the item names. The key is the part's own.
+    Mirroring,
     /// The store's compaction. The job names its partition, so there is no key.
     Compaction,
     /// The shard's stock of producer ids. There is no key.

@@ -158,9 +158,9 @@ impl Roles {
             let is_led = partition.is_leader() || !self.is_member;
             if let Some(barrier) = self.barriers.of(partition)
                 && is_led
-                && matches!(class, AppendClass::Ordinary | AppendClass::Conditional)
+                && class.obeys_barriers()
             {
-                partition.producers.refused(header, now);
+                note_refusal(class, partition, header, now);
                 return Err(AppendError::Barred(barrier));
             }
             if !self.is_member {
@@ -201,7 +201,8 @@ impl Roles {
             }
             ReplicaRole::Leader(it)
                 if now.instant < it.elected_at.after(AWAITS_FIRST_BATCHES_FOR)
-                    && partition.producers.lacks_first_batch(header) =>
+                    && partition.producers.lacks_first_batch(header)
+                    && !class.keeps_offsets() =>
             {
                 AppendError::AwaitsEarlierBatch
             }
@@ -210,7 +211,15 @@ impl Roles {
                 return Ok(());
             }
         };
-        partition.producers.refused(header, now);
+        note_refusal(class, partition, header, now);
         Err(error)
+    }
+}
+
+/// No client resends a copied batch, and one may have the same producer id after the switch.
+#[cold]
+fn note_refusal(class: &AppendClass, partition: &mut Partition, header: &BatchHeader, now: Now) {
+    if !class.keeps_offsets() {
+        partition.producers.refused(header, now);
     }
 }

@@ -7,10 +7,10 @@ use super::directories::Directories;
 use super::output::Outputs;
 use super::{Owner, PartitionRecord, synced};
 use crate::io::{DiskResult, FileName};
-use crate::log::{Chunks, Log, LogRecovery, RecoveryError, ReplayedBytes};
+use crate::log::{Chunks, Log, LogCheckpoint, LogRecovery, RecoveryError, ReplayedBytes};
 use crate::partition::{Partition, PartitionSettings, first_sequence};
 use crate::planted::{Bug, planted};
-use crate::record::{BatchHeader, HEADER_BYTES};
+use crate::record::{BatchHeader, HEADER_BYTES, is_producer_reset};
 use crate::types::{LeaderEpoch, Lsn, Map, Now, Offset, ProducerId, TopicPartition, Uuid};
 use crate::wal::{EntryKind, EntryMeta, LaneClaim, Replayed, ReplayedEntry};
 
@@ -342,7 +342,11 @@ impl Recovery {
             self.may_have_lost |= returning.has_directory && returning.source.is_empty();
             sort(&mut returning.source.entries);
             let directory = log.directory().clone();
-            let checkpoint = returning.source.progress();
+            // A log whose first batch follows a far gap begins with an empty segment at offset 0.
+            let first = returning.source.entries.first();
+            let after_gap = first.filter(|it| it.meta.segment_base_offset > Offset::ZERO);
+            let checkpoint =
+                returning.source.progress().or(after_gap.map(|_| LogCheckpoint::default()));
             let bytes = returning.source.entries.iter().filter_map(replayed_bytes).collect();
             let settings = returning.settings.log;
             let mut machine = LogRecovery::new(log, checkpoint, bytes, settings);
@@ -501,7 +505,11 @@ fn apply_batch(
 ) -> Option<()> {
     let is_gap = header.base_offset > state.log.end_offset && planted(Bug::RefuseGaps);
     (header.base_offset >= state.log.end_offset && !is_gap).then(|| {
-        state.aborted.extend(state.producers.appended(header, body, now));
+        if planted(Bug::MirrorResetNotReplayed) && is_producer_reset(header) {
+            state.producers.restore_reset(header.base_offset);
+        } else {
+            state.aborted.extend(state.producers.appended(header, body, now));
+        }
         state.epochs.assign(header.leader_epoch, header.base_offset);
         state.log.end_offset = header.next_offset();
     })

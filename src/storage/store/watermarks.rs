@@ -150,6 +150,8 @@ impl Watermarks {
         let partition = &mut table[slot];
         partition.replica.role = ReplicaRole::Follower;
         partition.replica.has_refused_leader_only = false;
+        // A truncation may give the offsets below it to other records.
+        partition.tier.source_start = Offset::ZERO;
         partition.unsettled.end = partition.end().offset;
         let high_watermark = partition.high_watermark().offset;
         self.set_replicated(slot, Some(high_watermark), table, out);

@@ -146,9 +146,10 @@ pub fn upload(
         for batch in batches.by_ref() {
             // The checksum does not cover the base offset.
             let header = batch.header();
+            let base = object.as_ref().map_or(header.base_offset, |it| it.segment.name.base_offset);
             let is_in_place = (next..order.offsets.end).contains(&header.base_offset)
                 && (header.base_offset..order.offsets.end).contains(&header.last_offset())
-                && order.offsets.end.get() - header.base_offset.get() <= i64::from(u32::MAX);
+                && header.last_offset().get() - base.get() <= i64::from(u32::MAX);
             if !is_in_place || !batch.checksum_holds() {
                 return Err(damaged(position));
             }

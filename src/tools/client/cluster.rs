@@ -7,7 +7,9 @@ use std::time::Instant;
 use std::{io, thread};
 
 use super::connection::{ConnectionSetup, plaintext};
+use super::relay::{self, SourceRoute};
 use super::{Answer, ClientError, Connection, Patience, grouped};
+use crate::config::MirrorSettings;
 use crate::load::transaction_protocol::ProducerProtocol;
 use crate::protocol::messages::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseTopic,
@@ -122,6 +124,8 @@ pub struct Cluster {
     /// Open connections, keyed by address so that a node and a bootstrap server can share one.
     connections: BTreeMap<String, Connection>,
     connector: Arc<Connector>,
+    /// Set for the source of a mirror. `connector` is then that of the target.
+    route: Option<Arc<SourceRoute>>,
     timeout: Duration,
     read_committed: bool,
     warns_of_shared_address: bool,
@@ -177,6 +181,7 @@ impl Cluster {
             forwards: true,
             connections,
             connector,
+            route: None,
             timeout: TIMEOUT,
             read_committed: false,
             warns_of_shared_address: false,
@@ -198,6 +203,7 @@ impl Cluster {
             connections: BTreeMap::new(),
             connector: Arc::clone(&self.connector),
             warns_of_shared_address: false,
+            route: self.route.clone(),
             silent: self.silent.clone(),
             ..*self
         }
@@ -209,7 +215,29 @@ impl Cluster {
     ///
     /// Fails if the address is malformed.
     pub fn only_at(&self, address: &str) -> Result<Self, ClientError> {
-        Ok(Self { timeout: self.timeout, ..Self::secured(address, Arc::clone(&self.connector))? })
+        Ok(Self {
+            timeout: self.timeout,
+            route: self.route.clone(),
+            ..Self::secured(address, Arc::clone(&self.connector))?
+        })
+    }
+
+    /// Returns a client for the source of one of this cluster's mirrors. It can only read, and needs
+    /// ALTER on this cluster, whose brokers relay its requests.
+    ///
+    /// # Errors
+    ///
+    /// Fails if this cluster does not respond.
+    pub fn mirror_source(&mut self, mirror: &MirrorSettings) -> Result<Self, ClientError> {
+        self.brokers()?;
+        let route =
+            SourceRoute { mirror: mirror.name.to_string(), brokers: self.addresses.clone() };
+        let bootstrap = Vec::from_iter(mirror.source.bootstrap.iter().map(ToString::to_string));
+        Ok(Self { route: Some(Arc::new(route)), ..self.only_at(&bootstrap.join(","))? })
+    }
+
+    pub(super) fn fetch_bytes_max(&self) -> i32 {
+        if self.route.is_some() { relay::FETCH_BYTES_MAX } else { i32::MAX }
     }
 
     pub fn connector(&self) -> &Arc<Connector> {
@@ -251,7 +279,7 @@ impl Cluster {
     /// Makes a failure start a check of all brokers at once. Requests to the silent ones then fail
     /// immediately for some seconds, so that their timeouts do not add up.
     pub fn skip_silent_brokers(&mut self) {
-        self.skips_silent_brokers = true;
+        self.skips_silent_brokers = self.route.is_none();
     }
 
     fn silent_brokers(&self) -> Option<&BTreeSet<String>> {
@@ -586,7 +614,10 @@ impl Cluster {
                 response_timeout: self.timeout.min(RESPONSE_TIMEOUT_MAX),
                 lookup_timeout,
             };
-            let opened = Connection::open_with(address, setup);
+            let opened = match &self.route {
+                Some(route) => route.open(address, &setup),
+                None => Connection::open_with(address, setup),
+            };
             let connection = opened.inspect_err(|_| self.give_up(address))?;
             self.connections.insert(address.to_owned(), connection);
             self.failed.remove(address);

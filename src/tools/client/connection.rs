@@ -12,7 +12,7 @@ use std::sync::Arc;
 use super::login::{FramedLogin, LoginProgress, renewal_after};
 use super::notice::SILENCE_MAX;
 use super::waiting::{WatchedStream, is_silence};
-use super::{ClientError, TlsSession, host_of, mismatch, tls_failure};
+use super::{ClientError, TlsSession, host_of, mismatch, relay, tls_failure};
 use crate::config::SecurityOptions;
 use crate::protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use crate::protocol::{
@@ -156,6 +156,8 @@ pub struct Connection {
     /// Addresses of the cluster's brokers. If this broker stops responding, the others are asked
     /// whether it is still alive.
     pub(super) brokers: Arc<[String]>,
+    /// If set, the broker passes all requests on to this mirror and address.
+    relay: Option<(String, String)>,
     link: Link,
     /// Buffer of the previous request, reused for the next one.
     spare: Writer,
@@ -200,10 +202,20 @@ impl Connection {
 
     pub(super) fn open_with(address: &str, setup: ConnectionSetup) -> Result<Self, ClientError> {
         let mut connection = Self::establish(address, setup)?;
-        if !connection.ask_versions(API_VERSIONS_FIRST)? {
-            connection.ask_versions(0)?;
-        }
+        connection.learn_versions()?;
         Ok(connection)
+    }
+
+    pub(super) fn learn_versions(&mut self) -> Result<(), ClientError> {
+        // A relaying broker sends no version that the source lacks.
+        if self.relay.is_some() || !self.ask_versions(API_VERSIONS_FIRST)? {
+            self.ask_versions(0)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn relay_to(&mut self, mirror: &str, address: &str) {
+        self.relay = Some((mirror.to_owned(), address.to_owned()));
     }
 
     /// Connects and logs in, without learning the broker's API versions.
@@ -250,6 +262,7 @@ impl Connection {
             transaction_version: 0,
             lookup_timeout,
             brokers,
+            relay: None,
             link: Link::new(-1),
             spare: Writer::new(),
         })
@@ -301,6 +314,9 @@ impl Connection {
     /// Fails if there is no such version.
     pub fn version(&self, api: ApiKey, version_max: i16) -> Result<i16, ClientError> {
         let known = api.versions();
+        let is_limited = self.relay.is_some() && api == ApiKey::Fetch;
+        let version_max =
+            if is_limited { version_max.min(relay::FETCH_VERSION_MAX) } else { version_max };
         let offered = self.offered.iter().find(|(key, ..)| *key == api.key());
         let version = offered.map(|(_, min, max)| (min, *known.end().min(max).min(&version_max)));
         match version {
@@ -366,7 +382,16 @@ impl Connection {
         version: i16,
         request: &R,
     ) -> Result<Pending, ClientError> {
-        self.write(version, request, true)
+        let Some((mirror, address)) = &self.relay else {
+            return self.write(version, request, true);
+        };
+        let (name, relayed) =
+            (format!("{mirror}/{address}"), relay::relayed_bytes(version, request)?);
+        Ok(Pending {
+            api: R::API,
+            version,
+            ..self.write(0, &relay::envelope(&name, &relayed), true)?
+        })
     }
 
     /// Like [`Connection::send`]. `is_answered` is false for a Produce with `acks=0`, which gets no
@@ -407,6 +432,14 @@ impl Connection {
     ///
     /// Fails if the connection breaks or the response does not match that request.
     pub fn receive(&mut self, pending: Pending) -> Result<Answer, ClientError> {
+        let Some((_, address)) = self.relay.clone() else { return self.read_answer(pending) };
+        let envelope =
+            self.read_answer(Pending { api: ApiKey::DescribeNode, version: 0, ..pending })?;
+        let frame = relay::unwrapped(&envelope, &address)?;
+        Ok(Answer { frame, body_at: 0, api: pending.api, version: pending.version, address })
+    }
+
+    fn read_answer(&mut self, pending: Pending) -> Result<Answer, ClientError> {
         let Pending { correlation, api, version } = pending;
         let frame = match self.read_ahead.pop_front() {
             Some(frame) => frame,

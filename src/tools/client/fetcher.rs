@@ -422,7 +422,7 @@ fn send(
         replica_id: -1,
         max_wait_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
         min_bytes: 1,
-        max_bytes: limits.response_bytes,
+        max_bytes: limits.response_bytes.min(cluster.fetch_bytes_max()),
         isolation_level: cluster.reads_committed().into(),
         session_epoch: -1,
         topics: Array::new(&topics),

@@ -33,6 +33,7 @@ pub mod queries;
 pub mod quorum;
 pub mod quotas;
 pub mod reassignments;
+mod relay;
 mod share_consumer;
 pub mod share_groups;
 mod tls;

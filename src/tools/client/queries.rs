@@ -1,16 +1,21 @@
 //! Asks a broker by DescribeNode. One that does not list that API is asked by names of settings, which
 //! Kafka ignores.
 
+use std::collections::BTreeMap;
+
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::configs::Resource;
+use super::configs::{self, Resource};
 use super::{Answer, ClientError, Cluster};
+use crate::config::{MirrorState, TopicMirror};
 use crate::protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
 };
 use crate::protocol::messages::describe_node::DescribeNodeResponse;
-use crate::protocol::{Array, ErrorCode, FIGURES, HIDDEN_TOPICS, ID_SHORTAGE, NodeQuery, Request};
+use crate::protocol::{
+    Array, ErrorCode, FIGURES, FigureQuery, HIDDEN_TOPICS, ID_SHORTAGE, NodeQuery, Request,
+};
 
 /// A broker's id and address, or `None` for any broker.
 type Addressee<'a> = Option<(i32, &'a str)>;
@@ -50,6 +55,36 @@ pub fn ask<T: DeserializeOwned>(
         reason: format!("figures: {error}"),
     };
     (!document.is_empty()).then(|| serde_json::from_slice(&document).map_err(malformed)).transpose()
+}
+
+/// Whether a topic's records and transactions come from a mirror's source. False for a client that
+/// may read neither the topic's settings nor the cluster's figures.
+///
+/// # Errors
+///
+/// Fails if no broker responds.
+pub fn is_mirror_copy(cluster: &mut Cluster, topic: &str) -> Result<bool, ClientError> {
+    let settings = match configs::describe(cluster, &Resource::Topic(topic.to_owned())) {
+        Ok(all) => Ok(all.into_iter().filter_map(|it| Some((it.name, it.value?))).collect()),
+        Err(error) if error.is_denial() => mirror_settings_in_figures(cluster, topic),
+        Err(error) => Err(error),
+    };
+    match settings {
+        Err(error) if error.code().is_some() => Ok(false),
+        settings => Ok(TopicMirror::read(&settings?)
+            .is_some_and(|it| !matches!(it.state, MirrorState::Switched | MirrorState::Draining))),
+    }
+}
+
+fn mirror_settings_in_figures(
+    cluster: &mut Cluster,
+    topic: &str,
+) -> Result<BTreeMap<String, String>, ClientError> {
+    let query = NodeQuery::Figures(FigureQuery::Mirrors);
+    let document: serde_json::Value = ask(cluster, None, &query)?.unwrap_or_default();
+    let mut mirrors = document["mirrors"].as_object().into_iter().flat_map(|it| it.values());
+    let found = mirrors.find_map(|it| BTreeMap::deserialize(&it["topics"][topic]["settings"]).ok());
+    Ok(found.unwrap_or_default())
 }
 
 fn send<'a>(

@@ -261,8 +261,9 @@ pub fn hanging_in(
     topic: &str,
 ) -> Result<Vec<PartitionTransaction>, ClientError> {
     let mut suspects = open_in(cluster, topic)?;
-    if suspects.is_empty() {
-        return Ok(suspects);
+    // A copied transaction has its coordinator at the mirror's source.
+    if suspects.is_empty() || super::queries::is_mirror_copy(cluster, topic)? {
+        return Ok(Vec::new());
     }
     let producer_ids: Vec<i64> = suspects.iter().map(|open| open.producer_id).collect();
     let known = cluster.through_failover(|cluster| list_completely(cluster, &producer_ids))?;

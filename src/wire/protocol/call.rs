@@ -29,6 +29,11 @@ impl Call {
         Self { api: M::API, bodies: versions.map(encode).collect() }
     }
 
+    /// A request that is already encoded, in one version.
+    pub fn encoded(api: ApiKey, version: i16, body: Vec<u8>) -> Self {
+        Self { api, bodies: vec![(version, body)] }
+    }
+
     pub fn api(&self) -> ApiKey {
         self.api
     }

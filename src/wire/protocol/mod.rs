@@ -31,7 +31,7 @@ pub use frame::{write_request, write_response};
 pub use link::{Link, LinkRequest};
 pub use message::{Format, Message, MessageInfo, Request, Response};
 pub use messages::headers::{RequestHeader, ResponseHeader};
-pub use node_query::{FIGURES, FigureQuery, HIDDEN_TOPICS, ID_SHORTAGE, NodeQuery};
+pub use node_query::{FIGURES, FigureQuery, HIDDEN_TOPICS, ID_SHORTAGE, NodeQuery, RELAY_KIND};
 pub use reader::Reader;
 pub use records::Records;
 pub use writer::{Cut, Part, Writer};

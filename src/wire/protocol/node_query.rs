@@ -10,6 +10,10 @@ pub const ID_SHORTAGE: [&str; 2] =
 /// A setting of all brokers. It is null for a client that may not describe the cluster.
 pub const HIDDEN_TOPICS: &str = "millstream.hidden.topics";
 
+/// The kind of DescribeNode by which a broker passes `relayed` on to the source of a mirror. The name
+/// is `MIRROR/HOST:PORT`, or `MIRROR/` for any broker. The document is the body of the response.
+pub const RELAY_KIND: i8 = 105;
+
 /// `server/figures/documents.rs` has the types of the documents.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum FigureQuery {
@@ -27,6 +31,8 @@ pub enum FigureQuery {
     Groups,
     /// A `GroupFigures`.
     Group(String),
+    /// A `NodeMirrors`.
+    Mirrors,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -52,6 +58,7 @@ impl NodeQuery {
             6 => FigureQuery::Group(request.name.to_owned()),
             7 => return Some(Self::IdShortage),
             8 => return Some(Self::HiddenTopics),
+            9 => FigureQuery::Mirrors,
             _ => return None,
         }))
     }
@@ -67,8 +74,15 @@ impl NodeQuery {
             Self::Figures(FigureQuery::Group(id)) => (6, &**id, 0),
             Self::IdShortage => (7, "", 0),
             Self::HiddenTopics => (8, "", 0),
+            Self::Figures(FigureQuery::Mirrors) => (9, "", 0),
         };
-        DescribeNodeRequest { node_id, kind, name, minutes: minutes.try_into().unwrap_or(i32::MAX) }
+        DescribeNodeRequest {
+            node_id,
+            kind,
+            name,
+            minutes: minutes.try_into().unwrap_or(i32::MAX),
+            relayed: &[],
+        }
     }
 }
 
@@ -96,6 +110,8 @@ impl FigureQuery {
             Self::Topic(name) => format!("{FIGURES}topic/{name}"),
             Self::Groups => format!("{FIGURES}groups"),
             Self::Group(id) => format!("{FIGURES}group/{id}"),
+            // No node answers this name, since every release with mirrors has DescribeNode.
+            Self::Mirrors => format!("{FIGURES}mirrors"),
         }
     }
 }
@@ -109,7 +125,8 @@ mod tests {
         let names =
             ["status", "history/5", "objectives", "topics", "topic/a/b", "groups", "group/a/b"];
         for kind in 0..9 {
-            let request = DescribeNodeRequest { node_id: 1, kind, name: "a/b", minutes: 5 };
+            let request =
+                DescribeNodeRequest { node_id: 1, kind, name: "a/b", minutes: 5, relayed: &[] };
             let query = NodeQuery::of(&request).unwrap();
             assert_eq!(NodeQuery::of(&query.request(1)).as_ref(), Some(&query));
             if let NodeQuery::Figures(query) = query {

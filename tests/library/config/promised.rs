@@ -3,7 +3,8 @@
 
 use millstream::config::{
     Definition, Effect, address_quotas, broker_settings, broker_throttles, client_metrics_settings,
-    client_quotas, group_settings, topic_settings, undeclared_broker_settings,
+    client_quotas, group_settings, mirror_settings, mirror_topic_settings, topic_settings,
+    undeclared_broker_settings,
 };
 
 use super::facts::{given, start};
@@ -30,6 +31,8 @@ fn all() -> Vec<String> {
     let mut all: Vec<String> = table("broker", broker_settings().collect())
         .chain(table("broker-quota", broker_throttles().iter().collect()))
         .chain(table("topic", topic_settings().collect()))
+        .chain(table("mirror", mirror_settings().collect()))
+        .chain(table("mirror-topic", mirror_topic_settings().iter().collect()))
         .chain(table("group", group_settings().iter().collect()))
         .chain(table("client-metrics", client_metrics_settings().iter().collect()))
         .chain(table("user-quota", client_quotas().iter().collect()))

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use millstream::config::{
     Allowed, Definition, Update, address_quotas, broker_settings, broker_throttles,
-    client_metrics_settings, client_quotas, group_settings, topic_settings,
+    client_metrics_settings, client_quotas, group_settings, mirror_settings, mirror_topic_settings,
+    topic_settings,
 };
 
 use super::facts::{kind_name, rows};
@@ -109,6 +110,7 @@ fn table(resource: &str) -> Vec<&'static Definition> {
         "broker" => broker_settings().collect(),
         "broker-quota" => broker_throttles().iter().collect(),
         "topic" => topic_settings().collect(),
+        "mirror" => mirror_settings().chain(mirror_topic_settings()).collect(),
         "group" => group_settings().iter().collect(),
         "client-metrics" => client_metrics_settings().iter().collect(),
         "user-quota" => client_quotas().iter().collect(),
@@ -149,7 +151,7 @@ fn every_setting_of_kafka_is_there_as_kafka_has_it() {
 
 #[test]
 fn names_are_there_once_and_documented() {
-    for resource in ["broker", "topic", "group"] {
+    for resource in ["broker", "topic", "group", "mirror"] {
         let mut names = BTreeSet::new();
         for Definition { name, documentation, .. } in table(resource) {
             assert!(names.insert(*name), "{name} twice");

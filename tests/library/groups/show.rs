@@ -99,6 +99,7 @@ pub fn show(names: &mut Names, cluster: &Cluster, response: &Response) -> Vec<St
         }
         Response::ChangeShareState(answer) => vec![shares::show_outcome(cluster, answer)],
         Response::SharePartitions(topics) => vec![shares::show_topics(topics.as_ref().unwrap())],
+        Response::CopyOffsets(_) => unreachable!("no script copies offsets"),
         Response::Commit(topics) => topics.iter().flat_map(show_committed).collect(),
         Response::Fetch(groups) => groups.iter().flat_map(show_fetched).collect(),
         Response::DeleteOffsets(Ok(topics)) => topics

@@ -42,7 +42,8 @@ fn words(value: &impl Debug) -> Vec<String> {
     // Each codec has an empty collection that the other lacks.
     let is_unshared = |word: &String| {
         word == "unknown_tagged_fields"
-            || ["millstream_usage", "millstream_bucket"].contains(&word.as_str())
+            || ["millstream_usage", "millstream_bucket", "millstream_mirror", "millstream_refusals"]
+                .contains(&word.as_str())
     };
     while let Some(at) = words.iter().position(is_unshared) {
         words.drain(at..at + 3);

@@ -50,6 +50,7 @@ use super::error::{Notice, SettingError, SettingErrors};
 use super::group::GroupSettings;
 use super::layers::Layers;
 use super::listener::{self, Listener};
+use super::mirror::MirrorSettings;
 use super::providers::{Nowhere, Surroundings};
 use super::reader::{self, Reader};
 use super::topic::TopicSettings;
@@ -114,6 +115,7 @@ pub struct BrokerSettings {
     pub quotas: QuotaSettings,
     /// The settings of a group without overrides.
     pub group_defaults: GroupSettings,
+    pub mirrors: BTreeMap<Arc<str>, Arc<MirrorSettings>>,
     layers: Layers,
 }
 
@@ -242,7 +244,8 @@ impl BrokerSettings {
 
     /// Re-reads the settings from `layers`. The cluster settings are fixed at startup and are kept.
     fn over(&self, layers: Layers) -> Result<Self, SettingError> {
-        Ok(Self { cluster: self.cluster.clone(), ..Self::of(layers, &mut Vec::new())? })
+        let mirrors = MirrorSettings::read_again(layers.for_all(), &self.mirrors);
+        Ok(Self { cluster: self.cluster.clone(), mirrors, ..Self::of(layers, &mut Vec::new())? })
     }
 
     fn of(layers: Layers, notices: &mut Vec<Notice>) -> Result<Self, SettingError> {
@@ -298,6 +301,7 @@ impl BrokerSettings {
             transactions: coordination::transactions(&reader)?,
             quotas: quotas::read(&reader)?,
             group_defaults: GroupSettings::over(&layers, &BTreeMap::new())?,
+            mirrors: BTreeMap::new(),
             layers,
         })
     }

@@ -23,6 +23,8 @@ const MEMORY_BYTES_MIN: u64 = 256 << 20;
 const MEMORY_BYTES_PER_CORE_MAX: u64 = 1 << 30;
 
 const ONE_LISTENER_LIKE_ANOTHER: &str = "only TLS and SASL can be set for one listener";
+const MIRRORS_ARE_DYNAMIC: &str =
+    "mirrors belong to the whole cluster: use `millstream mirror create`";
 
 /// The machine's resources, from which some defaults are computed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -77,6 +79,19 @@ impl Sources<'_> {
         let mut errors = Vec::new();
         let mut given = self.given(&mut errors);
         given.retain(|name, given| joined_line(name, given).map(|it| errors.push(it)).is_none());
+        for (name, Given { place, .. }) in
+            given.extract_if(.., |name, _| definitions::of_mirror(name).is_some())
+        {
+            match self.strict {
+                true => errors.push(SettingError::new(
+                    place,
+                    &name,
+                    None,
+                    MIRRORS_ARE_DYNAMIC.to_owned(),
+                )),
+                false => notices.extend(no_effect(&name, &place, MIRRORS_ARE_DYNAMIC)),
+            }
+        }
         let provided = provide(&mut given, surroundings, &mut errors)?;
         for (name, given) in &given {
             match self.check(name, given) {

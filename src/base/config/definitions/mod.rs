@@ -7,6 +7,7 @@ mod group;
 mod groups;
 mod identity;
 mod metrics;
+mod mirror;
 mod network;
 mod own;
 mod quorum;
@@ -25,6 +26,7 @@ mod transactions;
 mod undeclared;
 
 use super::definition::{Definition, Effect, Inherited};
+use super::mirror::{TopicMirror, split_mirror_setting};
 use super::nearest::nearest;
 
 static BROKER_TABLES: &[&[Definition]] = &[
@@ -83,6 +85,33 @@ pub fn topic_settings() -> impl Iterator<Item = &'static Definition> {
     own::TOPIC_ROWS.iter().chain(topic::ROWS)
 }
 
+/// The settings of a mirror, under names such as `mirror.NAME.topics`.
+pub fn mirror_settings() -> impl Iterator<Item = &'static Definition> {
+    mirror::OWN_ROWS.iter().chain(mirror::CLIENT_ROWS)
+}
+
+/// The settings that a mirror's topics have in addition to [`topic_settings`].
+pub fn mirror_topic_settings() -> &'static [Definition] {
+    mirror::TOPIC_ROWS
+}
+
+pub(super) fn mirror_key(key: &str) -> Option<&'static Definition> {
+    mirror_settings().find(|it| it.name.strip_prefix(mirror::ANY_MIRROR) == Some(key))
+}
+
+pub(super) fn mirror_client_property(key: &str) -> Option<&'static Definition> {
+    mirror::CLIENT_ROWS.iter().find(|it| it.name.strip_prefix(mirror::ANY_MIRROR) == Some(key))
+}
+
+pub(super) fn of_mirror(name: &str) -> Option<&'static Definition> {
+    mirror_key(split_mirror_setting(name)?.1)
+}
+
+pub(super) fn of_mirrored_topic(name: &str) -> Option<&'static Definition> {
+    let name = TopicMirror::base_name(name);
+    mirror::TOPIC_ROWS.iter().find(|definition| definition.name == name)
+}
+
 pub fn group_settings() -> &'static [Definition] {
     group::ROWS
 }
@@ -103,12 +132,13 @@ pub fn address_quotas() -> &'static [Definition] {
 
 /// Looks up a broker setting. `listener.name.<listener>.<setting>` resolves to `<setting>`.
 pub fn broker_setting(name: &str) -> Option<&'static Definition> {
-    let name = of_listener(name).unwrap_or(name);
-    broker_settings().chain(broker_throttles()).find(|definition| definition.name == name)
+    let plain = of_listener(name).unwrap_or(name);
+    let mut all = broker_settings().chain(broker_throttles());
+    all.find(|definition| definition.name == plain).or_else(|| of_mirror(name))
 }
 
 pub fn topic_setting(name: &str) -> Option<&'static Definition> {
-    topic_settings().find(|definition| definition.name == name)
+    topic_settings().find(|definition| definition.name == name).or_else(|| of_mirrored_topic(name))
 }
 
 pub fn group_setting(name: &str) -> Option<&'static Definition> {

@@ -2,20 +2,25 @@
 
 use super::InOffice;
 use crate::calls::arrays::next_array;
+use crate::calls::mirror_changes;
 use crate::controller::{
-    ActiveController, BucketSwap, ControlError, InSyncProposal, PartitionUsage, UsageReport,
+    ActiveController, Answer, BucketSwap, Command, ControlError, InSyncProposal, PartitionUsage,
+    UsageReport,
 };
-use crate::protocol::Array;
 use crate::protocol::messages::alter_partition::{
-    AlterPartitionRequest, AlterPartitionResponse, PartitionData, PartitionResult, ShardUsage,
-    TopicResult,
+    AlterPartitionRequest, AlterPartitionResponse, MirrorItemRefusal, PartitionData,
+    PartitionResult, ShardUsage, TopicResult,
 };
 use crate::protocol::messages::assign_replicas_to_dirs::{
     self as assign, AssignReplicasToDirsRequest, AssignReplicasToDirsResponse,
 };
+use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::control_error::error_code;
 use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, TopicPartition, Uuid};
+
+/// A reason may quote a name from the source, and must fit a string of the response.
+const REASON_BYTES_MAX: usize = 1000;
 
 /// Returns the controller if the sender is registered with this epoch.
 fn for_sender(controller: InOffice<'_>, broker: NodeId, epoch: i64) -> InOffice<'_> {
@@ -31,6 +36,9 @@ pub(crate) fn alter(ctx: &mut Context<'_>, frame: &Frame<'_>, controller: InOffi
     let response =
         AlterPartitionResponse { error_code: error_code(&controller), ..Default::default() };
     let Ok(controller) = controller else { return ctx.respond(&response) };
+    if !request.millstream_mirror.is_empty() {
+        return change_mirrors(ctx, controller, &request);
+    }
     for usage in request.millstream_usage {
         controller.take_usage(ctx.now.instant, leader, &usage_report(&usage));
     }
@@ -53,6 +61,29 @@ pub(crate) fn alter(ctx: &mut Context<'_>, frame: &Frame<'_>, controller: InOffi
     });
     let topics: Vec<_> = topics.collect();
     ctx.respond(&AlterPartitionResponse { topics: Array::new(&topics), ..response })
+}
+
+fn change_mirrors(
+    ctx: &mut Context<'_>,
+    controller: &mut ActiveController,
+    request: &AlterPartitionRequest<'_>,
+) -> Handled {
+    let changes = request.millstream_mirror.iter().map(|it| mirror_changes::change_of(&it));
+    let Some(changes) = changes.collect() else {
+        let error_code = ErrorCode::InvalidRequest.code();
+        return ctx.respond(&AlterPartitionResponse { error_code, ..Default::default() });
+    };
+    let command = Command::ChangeMirrors { sender: NodeId::new(request.broker_id), changes };
+    let answer = controller.command(&ctx.view.settings, &command);
+    let refusals = answer_of!(answer, Answer::MirrorsChanged);
+    let items = Vec::from_iter(refusals.iter().map(|(index, reason)| MirrorItemRefusal {
+        index: *index as i32,
+        reason: &reason[..reason.floor_char_boundary(REASON_BYTES_MAX)],
+    }));
+    ctx.respond(&AlterPartitionResponse {
+        millstream_refusals: Array::new(&items),
+        ..Default::default()
+    })
 }
 
 fn usage_report(usage: &ShardUsage<'_>) -> UsageReport {

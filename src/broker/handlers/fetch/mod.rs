@@ -41,6 +41,9 @@ pub(crate) use self::follower::FollowerFetch;
 
 /// The first version that supports zstd (KIP-110).
 const ZSTD_FROM: i16 = 10;
+/// The first version whose response may begin with a mirror's reset. After a response without any
+/// record, kafka-go goes back to the log's start, and other old clients repeat the fetch at once.
+const LONE_RESET_FROM: i16 = 11;
 /// The first version whose responses have the endpoints of leaders (KIP-951).
 const HINTS_FROM: i16 = 16;
 /// The isolation level that hides aborted transactions.
@@ -313,6 +316,7 @@ impl Fetch {
                 current_leader_epoch: item.wanted.current_leader_epoch,
                 last_fetched_epoch: item.wanted.last_fetched_epoch,
                 read_committed: self.read_committed,
+                skips_reset: ctx.version < LONE_RESET_FROM,
             };
             if let Some(rack) = self.place.as_ref().and_then(|place| place.rack.clone()) {
                 ask = Ask::ReadFromRack { rack, read: Box::new(ask) };

@@ -5,12 +5,14 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::{ClusterNode, NodeOutput};
 use crate::connection::{LENGTH_BYTES, Turn};
+use crate::controller::voter_objection;
 use crate::gate::Asked;
 use crate::planted::{Bug, planted};
+use crate::protocol::messages::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
 use crate::protocol::messages::describe_cluster::DescribeClusterResponse;
 use crate::protocol::messages::envelope::EnvelopeResponse;
 use crate::protocol::{ApiKey, ErrorCode, Message as _, ResponseHeader, Writer, write_response};
-use crate::types::{ConnectionId, Now, Offset};
+use crate::types::{ConnectionId, NodeId, Now, Offset};
 
 /// A request whose response is written by a controller or by the quorum.
 #[derive(Clone, Copy, Debug)]
@@ -104,6 +106,11 @@ impl ClusterNode {
             let all = self.loader.image().controllers.values();
             self.quorum.set_registered_controllers(all.map(|it| (it.id, &it.endpoints[..])));
         }
+        if asked.api == ApiKey::AddRaftVoter
+            && let Some(frame) = self.refuse_voter(asked, body)
+        {
+            return self.respond_at_once(request, frame);
+        }
         self.requests.next += 1;
         let key = self.requests.next;
         let operations = operations.map(|bits| ClusterOperations { version: asked.version, bits });
@@ -116,6 +123,20 @@ impl ClusterNode {
             asked.correlation_id,
             body,
         );
+    }
+
+    /// The response to an AddRaftVoter that must wait. Its sender retries after this error.
+    #[cold]
+    fn refuse_voter(&self, asked: &Asked<'_>, body: &[u8]) -> Option<Vec<u8>> {
+        let voter = NodeId::new(AddRaftVoterRequest::decode(body, asked.version).ok()?.voter_id);
+        let reason =
+            voter_objection(self.loader.image(), voter).filter(|_| self.quorum.is_leader())?;
+        let (error_code, error_message) = (ErrorCode::RequestTimedOut.code(), Some(reason));
+        let response = AddRaftVoterResponse { error_code, error_message, ..Default::default() };
+        let mut writer = Writer::default();
+        write_response(&mut writer, asked.correlation_id, asked.version, &response)
+            .expect("it is short");
+        Some(writer.into_bytes())
     }
 
     /// Queues the quorum's response. `frame` is `None` if the request was malformed.

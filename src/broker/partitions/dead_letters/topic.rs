@@ -77,6 +77,7 @@ impl LetterRoute {
             return refused("the topic holds the schema registry".to_owned());
         }
         let entry = match topics.by_name(name) {
+            Some(entry) if let Some(reason) = entry.read_only_reason() => return refused(reason),
             Some(entry) if entry.subjects.is_some() => {
                 return refused(
                     "the topic validates schema ids, which letters may lack".to_owned(),

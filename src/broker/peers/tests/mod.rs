@@ -19,7 +19,7 @@ fn calling(ranges: &[core::ops::RangeInclusive<i16>]) -> Peers {
     let mut peers = Peers::default();
     for (token, versions) in (0..).zip(ranges) {
         let call = Call::new(versions.clone(), &HeartbeatRequest::default());
-        let to = Peer { address: address("10.0.0.1"), identity: None, protocol: None };
+        let to = Peer { address: address("10.0.0.1"), identity: None, ..Peer::default() };
         peers.call(NOW, Lane::InSync, to, call, SECOND, token);
     }
     assert_eq!(
@@ -125,7 +125,7 @@ fn delegated_calls_share_a_connection_and_a_cancelled_one_ends_at_its_delegate()
             }
         }
     };
-    let to = Peer { address: address("10.0.0.1"), identity: None, protocol: None };
+    let to = Peer { address: address("10.0.0.1"), identity: None, ..Peer::default() };
     for (token, peers) in (0..).zip(&mut shards) {
         peers.delegate_among(20);
         let call = Call::new(0..=0, &HeartbeatRequest::default());

@@ -86,7 +86,7 @@ impl Network {
     fn begin_expecting(&mut self, lane: Lane, node: i32) {
         let identity =
             PeerIdentity { cluster: ClusterId::parse(CLUSTER).unwrap(), node: NodeId::new(node) };
-        let to = Peer { address: address("three"), identity: Some(identity), protocol: None };
+        let to = Peer { address: address("three"), identity: Some(identity), ..Peer::default() };
         let call = Call::new(0..=0, &HeartbeatRequest::default());
         self.peers.call(self.now, lane, to, call, SECOND, 0);
         self.run();

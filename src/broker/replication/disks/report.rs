@@ -72,6 +72,9 @@ impl DiskReport {
 
     pub fn call(&self, to: NodeId) -> Call {
         let (node_id, name) = (to.get(), &self.text());
-        Call::new(0..=0, &DescribeNodeRequest { node_id, kind: DISK_REPORT_KIND, name, minutes: 0 })
+        Call::new(
+            0..=0,
+            &DescribeNodeRequest { node_id, kind: DISK_REPORT_KIND, name, ..Default::default() },
+        )
     }
 }

@@ -240,6 +240,7 @@ fn a_restarted_replica_does_not_go_by_its_high_watermark_unless_it_may_be_electe
         cleanup,
         tiering: Default::default(),
         copy_lag: None,
+        copy: Default::default(),
         is_internal: false,
     };
     let directory =

@@ -263,6 +263,9 @@ impl Shard {
             self.message(now, self.view.shard, message);
         }
         self.view.placement.resume();
+        if let Some(mirroring) = &mut self.following.mirroring {
+            mirroring.partitions_moved(now, &self.view, moved);
+        }
     }
 
     /// Moves the connections that are ready to their target shards. Runs only at the end of an

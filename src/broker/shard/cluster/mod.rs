@@ -13,7 +13,7 @@ pub(super) use self::calls::Caller;
 pub(super) use self::forwarding::Errands;
 use self::forwarding::{ErrandHost, ErrandResult};
 pub(super) use self::listener::ControllerListener;
-use super::replica_host::{self, DiskHost, ReplicaHost, Roles};
+use super::replica_host::{self, DiskHost, MirrorHost, ReplicaHost, Roles};
 use super::{ReplicationInput, Shard};
 use crate::gate::Asked;
 use crate::peers::{DelegationMessage, Lane, NameLookup};
@@ -61,6 +61,36 @@ impl Shard {
         if self.view.is_running() {
             self.tick_replication(now);
         }
+    }
+
+    #[inline(never)]
+    pub(super) fn with_mirroring(&mut self, now: Now, input: impl FnOnce(&mut MirrorHost<'_>)) {
+        if let Some(mut host) = MirrorHost::of(self.replica_host(), now) {
+            input(&mut host);
+        }
+    }
+
+    #[inline(never)]
+    pub(super) fn tick_mirroring(&mut self, now: Now) {
+        // A standalone broker has no other calls.
+        self.peers.tick(now.instant);
+        self.complete_calls(now);
+        for order in std::mem::take(&mut self.request_state.watch.relay_orders) {
+            self.with_mirroring(now, |host| host.relay(order));
+        }
+        self.with_mirroring(now, |host| host.tick());
+        while let Some((reply, answer)) =
+            self.following.mirroring.as_mut().and_then(|it| it.next_answer())
+        {
+            self.deliver(now, reply, answer);
+        }
+    }
+
+    #[inline(never)]
+    pub(super) fn mirroring_deadline(&self) -> Option<Instant> {
+        let mirroring = self.following.mirroring.as_ref().filter(|_| self.view.is_running())?;
+        let orders = self.request_state.watch.relay_orders.first().map(|_| Instant::new(0));
+        [mirroring.deadline(), self.peers.deadline(), orders].into_iter().flatten().min()
     }
 
     pub(super) fn cluster_deadline(&self) -> Option<Instant> {
@@ -173,8 +203,14 @@ impl Shard {
             && view.controller != self.view.cluster.controller
         {
             self.caller().hang_up(|lane, address| {
-                matches!(lane, Lane::Heartbeat | Lane::Controller(_) | Lane::InSync | Lane::Usage)
-                    && address != active
+                matches!(
+                    lane,
+                    Lane::Heartbeat
+                        | Lane::Controller(_)
+                        | Lane::InSync
+                        | Lane::Usage
+                        | Lane::Mirrors
+                ) && address != active
             });
         }
         self.view.cluster = view;
@@ -250,6 +286,13 @@ impl Shard {
                 }
                 // The next report makes up for one that has failed.
                 Lane::Usage | Lane::Disks => {}
+                Lane::Source { .. } => {
+                    self.with_mirroring(now, |host| host.source_answered(completion));
+                    continue;
+                }
+                Lane::Mirrors => {
+                    self.with_mirroring(now, |host| host.controller_answered(token, result))
+                }
                 Lane::Letters(_) => {
                     self.with_delivery(now, |host| host.letters_produced(token, result))
                 }

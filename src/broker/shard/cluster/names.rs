@@ -31,7 +31,7 @@ impl Caller<'_> {
             let index = broker.endpoints.iter().position(is_there)?;
             SecurityProtocol::from_code(*broker.security_protocols.get(index)?)
         });
-        Peer { address, identity, protocol }
+        Peer { address, identity, protocol, source: None }
     }
 
     /// Returns the node that a call on `lane` expects to find at address `to`, or `None` if that is
@@ -39,8 +39,9 @@ impl Caller<'_> {
     pub(super) fn node_behind(&self, lane: Lane, to: &Address) -> Option<NodeId> {
         match lane {
             Lane::Fetcher(leader) | Lane::Relay(leader) => Some(leader),
+            Lane::Source { .. } => None,
             Lane::Quorum(_) => self.node?.quorum.controller_at(to),
-            Lane::Heartbeat | Lane::Controller(_) | Lane::InSync | Lane::Usage => {
+            Lane::Heartbeat | Lane::Controller(_) | Lane::InSync | Lane::Usage | Lane::Mirrors => {
                 let controller = self.view.cluster.controller.as_ref();
                 controller.filter(|(_, address)| address == to).map(|(node, _)| *node)
             }

@@ -400,6 +400,7 @@ impl CoordinatorHost<'_> {
             Some(ErrorCode::None) => MarkerOutcome::Written,
             Some(ErrorCode::InvalidProducerEpoch) => MarkerOutcome::ProducerFenced,
             Some(ErrorCode::TransactionCoordinatorFenced) => MarkerOutcome::CoordinatorFenced,
+            Some(ErrorCode::PolicyViolation) => MarkerOutcome::Mirrored,
             _ if planted(Bug::ForgetRemoteMarker) => MarkerOutcome::Written,
             _ => MarkerOutcome::Failed,
         };

@@ -27,6 +27,8 @@ pub(super) enum MarkerOutcome {
     Written,
     ProducerFenced,
     CoordinatorFenced,
+    /// The partition is mirrored, and has no open transaction of this cluster.
+    Mirrored,
     Failed,
 }
 
@@ -36,6 +38,7 @@ impl From<AppendAnswer> for MarkerOutcome {
             Ok(_) => Self::Written,
             Err(AppendError::OldProducerEpoch { .. }) => Self::ProducerFenced,
             Err(AppendError::OldCoordinatorEpoch) => Self::CoordinatorFenced,
+            Err(AppendError::Mirrored) => Self::Mirrored,
             Err(_) => Self::Failed,
         }
     }
@@ -118,7 +121,15 @@ impl CoordinatorHost<'_> {
             let partition = format!("{}-{}", marker.partition.0, marker.partition.1);
             self.log_transactions(TransactionEvent::MarkerFenced { transactional_id, partition });
         }
-        let is_done = matches!(outcome, MarkerOutcome::Written | MarkerOutcome::ProducerFenced);
+        let is_done = match outcome {
+            MarkerOutcome::Written | MarkerOutcome::ProducerFenced => true,
+            // A deposed leader may not know yet that the topic was switched.
+            MarkerOutcome::Mirrored => {
+                let topic = self.view.topics.by_name(&marker.partition.0);
+                topic.is_some_and(|it| it.settings.is_mirrored())
+            }
+            MarkerOutcome::CoordinatorFenced | MarkerOutcome::Failed => false,
+        };
         self.with_machine(id, |it: &mut Transactions, out| {
             it.marker_answered(now, marker, is_done, out)
         });

@@ -5,6 +5,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use super::ReplicaHost;
+use super::mirroring::Mirroring;
 use crate::metadata::Image;
 use crate::partitions::{PartitionService, ShardView, TierRequest};
 use crate::planted::{Bug, planted};
@@ -38,6 +39,8 @@ pub(in crate::shard) struct Following {
     pub(super) moves: MoveThrottle,
     pub(in crate::shard) bytes_in: u64,
     pub(super) last_token: u64,
+    /// Follows other clusters.
+    pub(in crate::shard) mirroring: Option<Box<Mirroring>>,
 }
 
 impl Following {
@@ -359,6 +362,13 @@ impl FetcherHost<'_> {
         let partition = self.service.partition_mut(slot);
         partition.replica.is_current |= partition.log.start_offset() == partition.end().offset;
         if partition.replica.is_current {
+            return false;
+        }
+        let partition = self.service.partition(slot);
+        // A mirror copies gaps that are not committed yet, and gaps of topics without compaction.
+        if self.view.topics.by_id(partition.id.topic).is_some_and(|it| it.settings.mirror.is_some())
+            && (self.is_electable(partition.id) || !partition.settings.cleanup.compact)
+        {
             return false;
         }
         // A tombstone that this replica lacks is newer than the replica's newest record. If that

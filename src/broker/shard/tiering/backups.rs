@@ -2,7 +2,7 @@
 
 use super::schema_copy::{SCHEMAS_BACKUP_DISK, SchemaCopy, SchemaPieceRead, SchemaTenure};
 use super::{Recipient, TieringHost};
-use crate::config::{asks_for_tiering, broker_setting};
+use crate::config::{WITHHELD_SECRET, asks_for_tiering, broker_setting, is_mirror_setting};
 use crate::coordinator::group::Groups;
 use crate::io::{DiskQueue, DiskResult};
 use crate::metadata::{
@@ -231,6 +231,7 @@ fn retention_of(topic: &Topic, topics: &Topics) -> Option<[MetadataRecord; 2]> {
 fn backup_of(image: &Image, topics: &Topics) -> ClusterBackup {
     let mut records = image.records();
     records.retain(is_backed_up);
+    records.extend(withheld_secrets(image));
     records.extend(image.topics().filter_map(|topic| retention_of(topic, topics)).flatten());
     let RestoreFence(next) = RestoreFence::beyond(image.next_producer_id);
     records.push(MetadataRecord::ProducerIds { next });
@@ -243,6 +244,16 @@ fn backup_of(image: &Image, topics: &Topics) -> ClusterBackup {
         entry: JournalEntry { at: LogIndex { term: 1, index: 1 }, records }.encode(),
         shapes: image.topics().map(|topic| shape(topic)).collect(),
     }
+}
+
+/// A placeholder for each secret of a mirror.
+fn withheld_secrets(image: &Image) -> impl Iterator<Item = MetadataRecord> {
+    let names = image.settings(resource_type::BROKER, "").into_iter().flat_map(|it| it.keys());
+    names
+        .filter(|name| {
+            is_mirror_setting(name) && broker_setting(name).is_some_and(|it| it.is_sensitive())
+        })
+        .map(|name| MetadataRecord::setting(resource_type::BROKER, "", name, Some(WITHHELD_SECRET)))
 }
 
 /// Leaves out secrets, and everything about single nodes.

@@ -169,6 +169,7 @@ impl TieringHost<'_> {
         let hosted = tiering.leaders.get_mut(&id).expect("it is hosted");
         let topic = &self.view.topics.by_id(id.topic).expect("it is led").settings;
         let (total, trust) = (topic.cleanup, &tiering.trust);
+        let expires = total.delete && !topic.is_mirrored();
         // With these settings the operator has accepted that an election loses records.
         let accepts_loss = self.view.cluster.is_member
             && (topic.unclean_election
@@ -178,8 +179,8 @@ impl TieringHost<'_> {
             partition: store.partition(slot),
             settings: &self.settings,
             retention: RetentionLimits {
-                age_max: total.retention.filter(|_| total.delete),
-                bytes_max: total.retention_bytes.filter(|_| total.delete),
+                age_max: total.retention.filter(|_| expires),
+                bytes_max: total.retention_bytes.filter(|_| expires),
             },
             page_entries: self
                 .view

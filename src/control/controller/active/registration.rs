@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{ActiveController, ControlError};
 use crate::config::Endpoint;
+use crate::controller::mirroring;
 use crate::metadata::{
     Broker, ControllerNode, Image, METADATA_VERSION, RESTORED_EPOCH, RecordEncoder,
     add_listeners_advice, metadata_level,
@@ -123,6 +124,9 @@ impl ActiveController {
                 self.displace(now.instant, id, broker.incarnation)?;
                 self.warn_of_emptied_disk(&broker);
                 self.warn_of_listeners(&broker);
+                let risk = mirroring::ignored_reset(self.head(), &broker.features);
+                self.events
+                    .extend(risk.map(|it| Event::ClusterProblem(format!("broker {id} {it}"))));
                 if broker.epoch == RESTORED_EPOCH {
                     self.distrust_restored(id);
                 }
@@ -179,7 +183,8 @@ impl ActiveController {
         }
         crate::controller::tiering::check_broker(image, broker)
             .map_err(ControlError::Unsupported)?;
-        check_features(image, broker)
+        check_features(image, broker)?;
+        mirroring::check_broker(image, &broker.features).map_err(ControlError::Unsupported)
     }
 
     fn warn_of_listeners(&mut self, broker: &Broker) {
@@ -204,6 +209,11 @@ impl ActiveController {
         self.require_level(metadata_level::CONTROLLERS)?;
         let record = RecordEncoder::controller(node);
         check_node(node.id, &node.endpoints, &node.security_protocols, &record)?;
+        if let Err(reason) = mirroring::check_node(self.head(), &node.features) {
+            self.events
+                .push(Event::ClusterProblem(format!("refused controller {}: {reason}", node.id)));
+            return Err(ControlError::Unsupported(reason));
+        }
         if self.head().controllers.get(&node.id) != Some(node) {
             self.write(vec![record]);
         }

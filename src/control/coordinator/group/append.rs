@@ -42,13 +42,16 @@ pub(super) enum Purpose {
     /// Records that a group has become empty. A failure is harmless: the last generation would be
     /// reloaded and its members would time out.
     Empty,
-    /// An `OffsetCommit`. Here and in the two deletions below, `reply` is `None` once the request
+    /// An `OffsetCommit`. Here and in the next three variants, `reply` is `None` once the request
     /// has timed out.
     Commit {
         reply: Option<ReplyId>,
         topics: Vec<CommittedTopic>,
         /// Set for TxnOffsetCommit.
         producer: Option<TransactionalProducer>,
+    },
+    Copy {
+        reply: Option<ReplyId>,
     },
     DeleteOffsets {
         reply: Option<ReplyId>,
@@ -97,6 +100,10 @@ impl Purpose {
                     }
                 }
                 Some((reply, Response::Commit(topics)))
+            }
+            Self::Copy { reply } => {
+                let answer = result.map(|()| Default::default()).map_err(AppendFailure::of_commit);
+                Some((reply.take()?, Response::CopyOffsets(answer)))
             }
             Self::DeleteOffsets { reply, topics } => {
                 let (reply, topics) = (reply.take()?, core::mem::take(topics));

@@ -11,6 +11,8 @@ use super::kind::{Group, Kind};
 use super::offsets::{Committed, Offsets};
 use super::turn::Turn;
 use super::{CoordinatorRecord, GroupState};
+use crate::config::{MirrorState, TopicMirror};
+use crate::metadata::Image;
 use crate::types::{PartitionIndex, Timestamp};
 
 /// Number of offsets and groups scanned per event loop iteration before yielding to other work.
@@ -47,6 +49,7 @@ impl Group {
     /// Returns the expired offsets, and a flag that is true if the group has no other offsets.
     fn expired(
         &self,
+        image: &Image,
         now: Timestamp,
         retention: Duration,
     ) -> (Vec<(String, PartitionIndex)>, bool) {
@@ -62,6 +65,15 @@ impl Group {
                 None => now.get().saturating_sub(start.get()) >= retention,
             }
         };
+        // A mirror writes only offsets that change, so their retention begins with the switch.
+        let mut mirrors = BTreeMap::new();
+        let is_kept_for_mirror = |topic: &str| {
+            let copy = image.topic_named(topic).and_then(|it| TopicMirror::read(&it.settings));
+            copy.is_some_and(|it| {
+                it.state != MirrorState::Switched
+                    || now.get().saturating_sub(it.since.get()) < retention
+            })
+        };
         let expired: Vec<_> = self
             .offsets
             .durable()
@@ -69,6 +81,7 @@ impl Group {
                 !self.kind.is_subscribed(topic)
                     && !self.offsets.may_change(topic, *partition)
                     && is_over(committed)
+                    && !*mirrors.entry(*topic).or_insert_with(|| is_kept_for_mirror(topic))
             })
             .map(|(topic, partition, _)| (topic.to_owned(), partition))
             .collect();
@@ -143,7 +156,7 @@ pub(super) fn expire(
         }
         looked_at += 1 + group.offsets.places().count();
         let retention = turn.settings.offsets.retention;
-        let (expired, all) = group.expired(turn.now.trusted, retention);
+        let (expired, all) = group.expired(&turn.cluster.image, turn.now.trusted, retention);
         tombstones.offsets(turn, group.forget(expired));
         if all && group.kind.is_unused() {
             tombstones.group(turn, group);

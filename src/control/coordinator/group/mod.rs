@@ -13,6 +13,7 @@ mod cluster;
 mod commit;
 mod consumer;
 mod conversion;
+mod copies;
 mod draft;
 mod embedded;
 mod error;
@@ -39,6 +40,7 @@ mod tests;
 mod timers;
 mod turn;
 
+pub use self::copies::{ComparedOffsets, CopiedOffset, OffsetCopy};
 pub use self::error::{GroupError, Refused};
 pub use self::rebalances::Rebalance;
 pub use self::report::GroupReport;

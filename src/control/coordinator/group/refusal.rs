@@ -53,6 +53,7 @@ impl Request {
                 Response::Fetch(groups.map(|group| refused(group.group)).collect())
             }
             Self::DeleteOffsets(_) => Response::DeleteOffsets(Err(error)),
+            Self::CopyOffsets(_) => Response::CopyOffsets(Err(error)),
             Self::Describe { groups } => {
                 let refused = |group| DescribedGroup::without_group(group, error, None);
                 Response::Describe(groups.into_iter().map(refused).collect())

@@ -1,8 +1,8 @@
 use core::time::Duration;
 use std::sync::Arc;
 
+use super::{OffsetCopy, TopicScreen, TransactionalProducer};
 use super::{ShareHeartbeatRequest, ShareStateChange, StreamsHeartbeatRequest};
-use super::{TopicScreen, TransactionalProducer};
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicPartition, Uuid};
 
 /// A request to the coordinator of one partition of `__consumer_offsets`.
@@ -33,6 +33,8 @@ pub enum Request {
     /// `OffsetFetch`, limited to this coordinator's groups.
     Fetch(FetchRequest),
     DeleteOffsets(DeleteOffsetsRequest),
+    /// Offsets from the source of a mirror.
+    CopyOffsets(OffsetCopy),
     /// `DescribeGroups`, limited to this coordinator's groups.
     Describe {
         groups: Vec<String>,

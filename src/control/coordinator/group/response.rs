@@ -3,8 +3,8 @@ use std::sync::Arc;
 
 use super::change_records::by_topic;
 use super::{
-    DescribedShareGroup, DescribedStreamsGroup, GroupError, Refused, ShareStateOutcome,
-    StreamsHeartbeat,
+    ComparedOffsets, DescribedShareGroup, DescribedStreamsGroup, GroupError, Refused,
+    ShareStateOutcome, StreamsHeartbeat,
 };
 use crate::config::Assignor;
 use crate::metadata::Image;
@@ -30,6 +30,7 @@ pub enum Response {
     Fetch(Vec<FetchedGroup>),
     /// `OffsetDelete` results in request order.
     DeleteOffsets(Result<Vec<DeletedOffsets>, GroupError>),
+    CopyOffsets(Result<ComparedOffsets, GroupError>),
     /// `DescribeGroups` results in request order.
     Describe(Vec<DescribedGroup>),
     /// `ConsumerGroupDescribe` results in request order.

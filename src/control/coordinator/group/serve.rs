@@ -82,6 +82,7 @@ impl Groups {
             Request::DeleteOffsets(request) => {
                 return self.delete_offsets(now, request, reply, out);
             }
+            Request::CopyOffsets(copy) => return self.copy_offsets(now, copy, reply, out),
             Request::Delete { groups } => return self.delete_groups(now, groups, reply, out),
             Request::Fetch(request) => {
                 let stable = request.require_stable && !planted(Bug::IgnoreRequireStable);
@@ -255,7 +256,9 @@ impl Groups {
         match purpose {
             Purpose::Empty => {}
             Purpose::Forget { groups: ids } => self.end_deletion(now, &ids, result, out),
-            mut purpose @ (Purpose::Commit { .. } | Purpose::DeleteOffsets { .. }) => {
+            mut purpose @ (Purpose::Commit { .. }
+            | Purpose::Copy { .. }
+            | Purpose::DeleteOffsets { .. }) => {
                 turn.answer(&mut purpose, result);
             }
             Purpose::DeleteGroups { reply, groups: ids, mut results } => {

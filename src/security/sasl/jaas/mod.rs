@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use self::tokens::{JaasToken, JaasTokens};
 use crate::SecurityError;
 use crate::config::SecurityOptions;
+use crate::connector::ONLY_GIVEN;
 
 const SETTING: &str = "sasl.jaas.config";
 const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
@@ -174,11 +175,20 @@ impl JaasContext {
         };
         let (text, written) = (options.get(SETTING), options.written(SETTING));
         let is_preferred = text.is_some() && (listener.is_none() || written == full_name);
-        if !is_preferred && let Some(context) = Self::from_file(options, &sections)? {
+        let may_read_files = options.get(ONLY_GIVEN).is_none();
+        if may_read_files
+            && !is_preferred
+            && let Some(context) = Self::from_file(options, &sections)?
+        {
             return Ok(context);
         }
         let Some(text) = text else { return Ok(Self { modules: Vec::new(), place: full_name }) };
         let module = parse_setting(text).map_err(|it| SecurityError(format!("{written}: {it}")))?;
+        if !may_read_files && module.with_prefix("ssl.").any(|it| it.0.ends_with("location")) {
+            return Err(SecurityError(format!(
+                "{written} may not name a file: give keys and certificates as PEM text"
+            )));
+        }
         Ok(Self { modules: vec![module], place: written.to_owned() })
     }
 

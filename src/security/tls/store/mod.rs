@@ -47,6 +47,16 @@ pub struct StoredKey {
     pub chain: Vec<StoredCertificate>,
 }
 
+impl StoredKey {
+    pub fn pem_label(&self) -> &'static str {
+        match self.key {
+            PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
+            PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",
+            _ => "PRIVATE KEY",
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 pub struct StoreContents {
     pub keys: Vec<StoredKey>,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::CompactionError;
 use super::latest_offsets::{LatestOffsets, SECTION_BYTES_MAX};
 use crate::planted::{Bug, planted};
-use crate::record::{Batch, BatchBuilder, BatchHeader, BatchOptions, Record};
+use crate::record::{Batch, BatchBuilder, BatchHeader, BatchOptions, Record, is_producer_reset};
 use crate::types::{Map, Offset, ProducerId, Timestamp};
 
 /// Inputs to the decision whether a record is kept.
@@ -75,9 +75,17 @@ pub(super) fn keep(
         return Err(damaged);
     }
     let horizon = header.attributes.has_delete_horizon().then_some(header.base_timestamp);
+    // A replica that rebuilds its producers from the log needs the reset.
+    if is_producer_reset(header) {
+        out.extend_from_slice(batch.bytes());
+        return Ok(());
+    }
     if header.attributes.is_control() {
         let has_data = latest.transactions.met_marker(header);
-        return keep_marker(batch, has_data, horizon, rules, out).ok_or(damaged);
+        if keep_marker(batch, has_data, horizon, rules, out).is_none() {
+            out.extend_from_slice(batch.bytes());
+        }
+        return Ok(());
     }
     latest.transactions.met_data(header);
     if latest.transactions.is_aborted(header) && !planted(Bug::KeepAbortedInCompaction) {
@@ -87,7 +95,8 @@ pub(super) fn keep(
         return rebuild(header, BatchOptions::like(header), &[], out).map_err(|_| damaged);
     }
     let records = batch.records(SECTION_BYTES_MAX, scratch).ok();
-    let Some(mut kept) = records.and_then(|it| it.collect::<Result<Vec<_>, _>>().ok()) else {
+    let records = records.and_then(|it| it.collect::<Result<Vec<_>, _>>().ok());
+    let Some(mut kept) = records.filter(|it| are_in_place(it, header)) else {
         latest.kept_unread();
         out.extend_from_slice(batch.bytes());
         return Ok(());
@@ -107,9 +116,17 @@ pub(super) fn keep(
     rebuild(header, options, &kept, out).map_err(|_| damaged)
 }
 
+/// Whether the offsets ascend within the batch's range. A mirror does not check that.
+fn are_in_place(records: &[Record<'_>], header: &BatchHeader) -> bool {
+    let offsets = header.base_offset..=header.last_offset();
+    records.is_sorted_by(|a, b| a.offset < b.offset)
+        && records.iter().all(|it| offsets.contains(&it.offset))
+}
+
 /// Appends a transaction marker to `out` unless it has expired. A marker is kept while any batch of
 /// its transaction remains, and for `delete.retention.ms` after that. A consumer or follower that
-/// has read such a batch needs the marker to learn the outcome.
+/// has read such a batch needs the marker to learn the outcome. Returns `None` if the batch cannot
+/// be decoded.
 fn keep_marker(
     batch: &Batch<'_>,
     has_data: bool,

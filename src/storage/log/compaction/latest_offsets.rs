@@ -72,7 +72,9 @@ impl LatestOffsets {
         }
         let records = batch.records(SECTION_BYTES_MAX, scratch);
         for record in records.into_iter().flatten().flatten() {
-            let Some(key) = record.key else { continue };
+            // An offset beyond the batch would supersede the key's later records.
+            let is_in_place = record.offset <= header.last_offset();
+            let Some(key) = record.key.filter(|_| is_in_place) else { continue };
             if let Some(offset) = self.offsets.get_mut(key) {
                 *offset = record.offset.max(*offset);
             } else {

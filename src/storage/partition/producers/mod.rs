@@ -2,6 +2,7 @@
 //! so that a retry gets its original offset, and sequence gaps and old epochs are rejected.
 
 mod gaps;
+mod resets;
 mod snapshot;
 mod transactions;
 
@@ -15,7 +16,7 @@ use self::transactions::PartitionTransactions;
 use super::LeaderTerms;
 use crate::log::AbortedTransaction;
 use crate::planted::{Bug, planted};
-use crate::record::BatchHeader;
+use crate::record::{BatchHeader, is_producer_reset};
 use crate::types::{Instant, Map, Now, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 pub use self::transactions::{EndedTransaction, Marker, MarkerFenced, VerificationGuard};
@@ -132,6 +133,7 @@ pub struct Producers {
     gaps: Gaps,
     /// `None` until the partition's first transaction.
     transactions: Option<Box<PartitionTransactions>>,
+    resets: Vec<Offset>,
 }
 
 /// A batch of an unknown producer that was refused.
@@ -290,6 +292,9 @@ impl Producers {
         now: Now,
     ) -> Option<AbortedTransaction> {
         if !header.has_producer() {
+            if is_producer_reset(header) {
+                self.reset(header.base_offset);
+            }
             return None;
         }
         if !self.refused.is_empty() && has_sequence(header) {
@@ -373,6 +378,7 @@ impl Producers {
     /// reconstructed from the log's files.
     pub fn truncate(&mut self, offset: Offset, mut rebuilt: Self, now: Now) {
         let entries = std::mem::take(&mut self.entries);
+        self.resets.retain(|reset| *reset < offset);
         if let Some(transactions) = &mut self.transactions {
             transactions.truncate(offset);
         }

@@ -141,6 +141,13 @@ impl PartitionTransactions {
         self.ended.retain(|ended| ended.marker_offset < offset);
     }
 
+    /// Keeps the ended transactions, which hold back the last stable offset until their markers are
+    /// final.
+    pub(super) fn reset(&mut self) {
+        self.open.clear();
+        self.verifications.clear();
+    }
+
     pub(super) fn expire_verifications(&mut self, now: Instant) {
         self.verifications
             .retain(|_, it| *it.expires.get_or_insert(now.after(VERIFICATION_AGE)) > now);

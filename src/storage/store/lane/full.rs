@@ -4,7 +4,7 @@
 use core::time::Duration;
 
 use super::{Committer, Lack, LaneIndex, with_carried};
-use crate::record::BatchHeader;
+use crate::record::{BatchHeader, is_producer_reset};
 use crate::store::append::AppendClass;
 use crate::store::output::Outputs;
 use crate::store::table::PartitionTable;
@@ -46,7 +46,7 @@ impl Committer {
     ) -> Option<ReserveKind> {
         let (partition, is_marker) = (&table[slot], header.attributes.is_control());
         let (lane, bytes) = (&mut self.lanes[partition.lane()], with_carried(header.total_bytes()));
-        let may_borrow = is_marker || partition.settings.is_internal;
+        let may_borrow = is_marker || partition.settings.is_internal || is_producer_reset(header);
         let ends_transaction = matches!(class, AppendClass::Decision)
             || is_marker && partition.producers.has_open_transaction(header.producer_id);
         if lane.wal().is_refused() || !(ends_transaction || may_borrow) {

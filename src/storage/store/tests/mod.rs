@@ -273,6 +273,7 @@ fn settings() -> PartitionSettings {
     PartitionSettings {
         tiering: Default::default(),
         copy_lag: None,
+        copy: Default::default(),
         log: LogSettings {
             segment_bytes: 1 << 20,
             segment_age_max: Duration::from_secs(3600),

@@ -11,6 +11,11 @@ use crate::types::{Offset, ProducerId};
 
 impl TierLeader {
     pub(super) fn find_lost_markers(&mut self, facts: &TierFacts<'_>) -> Option<TierStep> {
+        // A copy gets its markers from the source again, at their own offsets.
+        if facts.partition.settings.copy.is_copy() {
+            self.markers.clear();
+            return None;
+        }
         if !self.markers.is_empty() {
             return Some(TierStep::EndTransactions(core::mem::take(&mut self.markers)));
         }

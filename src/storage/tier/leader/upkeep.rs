@@ -52,6 +52,7 @@ impl TierLeader {
         } else if is_on {
             self.uploaded.take_if(|it| !(it.from..it.end).contains(&current.end));
             self.uploaded.iter().for_each(|it| next.append(it, facts.now.trusted));
+            self.wanted_start = self.wanted_start.max(facts.partition.tier.source_start);
             let start = self.wanted_start.max(expired(&next, facts));
             if next.paged.is_none() {
                 next.raise_start(start);

@@ -2,6 +2,7 @@
 
 mod balancing;
 mod levels;
+mod mirrors;
 mod random;
 mod scenarios;
 

@@ -1,6 +1,7 @@
 //! A follower's log on a disk that loses power: fetched batches, truncation at any offset, a log
 //! reset, and a replica that is removed and assigned again.
 
+mod copies;
 mod scrubbing;
 
 use super::*;

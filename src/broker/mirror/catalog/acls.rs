@@ -1,0 +1,75 @@
+//! Selects the ACLs of mirrored topics and groups. A wildcard or a prefix would also open or close
+//! this cluster's own resources, so it becomes a literal ACL for each mirrored name.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::acl::{Acl, AclEffect, AclPattern, AclResource, WILDCARD};
+use crate::config::MirrorSettings;
+use crate::types::CollectTree as _;
+
+/// The source's ACLs of topics and groups.
+#[derive(Debug, Default)]
+pub(super) struct SourceAcls {
+    literal: BTreeMap<String, Vec<Acl>>,
+    /// A wildcard has the empty prefix.
+    prefixed: BTreeMap<String, Vec<Acl>>,
+    prefix_lengths: BTreeSet<usize>,
+}
+
+impl SourceAcls {
+    pub(super) fn insert(&mut self, acl: Acl) {
+        let prefix = match acl.pattern {
+            AclPattern::Prefixed => acl.name.clone(),
+            AclPattern::Literal if acl.name == WILDCARD => String::new(),
+            AclPattern::Literal => {
+                return self.literal.entry(acl.name.clone()).or_default().push(acl);
+            }
+        };
+        self.prefix_lengths.insert(prefix.len());
+        self.prefixed.entry(prefix).or_default().push(acl);
+    }
+
+    pub(super) fn has_group_patterns(&self) -> bool {
+        self.prefixed.values().flatten().any(|it| it.resource == AclResource::Group)
+    }
+
+    /// The groups that an ACL names. They need not exist yet.
+    pub(super) fn named_groups(&self) -> impl Iterator<Item = &str> {
+        let of_groups =
+            self.literal.values().flatten().filter(|it| it.resource == AclResource::Group);
+        of_groups.map(|it| it.name.as_str())
+    }
+
+    /// The literal ACLs that give one resource the same rights as at the source.
+    pub(super) fn of(&self, resource: AclResource, name: &str) -> BTreeSet<Acl> {
+        // No literal ACL can mean only the group of such a name.
+        if name.is_empty() || name == WILDCARD {
+            return BTreeSet::new();
+        }
+        let lengths = self.prefix_lengths.range(..=name.len());
+        let prefixed = lengths.filter_map(|it| self.prefixed.get(name.get(..*it)?));
+        let all = prefixed.chain(self.literal.get(name)).flatten();
+        let literal =
+            |acl: &Acl| Acl { pattern: AclPattern::Literal, name: name.to_owned(), ..acl.clone() };
+        all.filter(|it| it.resource == resource).map(literal).collect_tree()
+    }
+}
+
+/// The ACLs that a mirror creates, denials first. `topics` are the mirrored ones, and `groups` are
+/// all that the source lists.
+pub fn mirrored_acls(
+    source: &[Acl],
+    mirror: &MirrorSettings,
+    topics: &[&str],
+    groups: &[&str],
+) -> Vec<Acl> {
+    let mut acls = SourceAcls::default();
+    source.iter().for_each(|it| acls.insert(it.clone()));
+    let groups: BTreeSet<&str> = groups.iter().copied().chain(acls.named_groups()).collect_tree();
+    let groups = groups.into_iter().filter(|it| mirror.takes_group(it));
+    let of_groups = groups.flat_map(|it| acls.of(AclResource::Group, it));
+    let all = topics.iter().flat_map(|it| acls.of(AclResource::Topic, it)).chain(of_groups);
+    let (mut ordered, grants): (Vec<_>, Vec<_>) = all.partition(|it| it.effect == AclEffect::Deny);
+    ordered.extend(grants);
+    ordered
+}

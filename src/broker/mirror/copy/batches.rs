@@ -1,0 +1,155 @@
+//! Judges the source's batches, whose bytes are outside input.
+
+use core::ops::Range;
+
+use crate::config::StopCause;
+use crate::record::{Batch, BatchHeader, Batches, BatchesEnd, Record, is_producer_reset};
+use crate::store::COPIED_OFFSETS_BELOW;
+use crate::types::{Offset, Timestamp};
+
+/// Batches with more uncompressed bytes are not compared.
+const COMPARED_BYTES_MAX: usize = 16 << 20;
+
+pub(super) fn valid_offset(offset: i64) -> Option<Offset> {
+    Some(Offset::new(offset)).filter(|it| (Offset::ZERO..COPIED_OFFSETS_BELOW).contains(it))
+}
+
+/// The conditions under which fetched batches continue a log.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Continuation {
+    pub(super) log_end: Offset,
+    /// The offset of the fetch. Only that of an empty log is above `log_end`.
+    pub(super) position: Offset,
+    pub(super) source_end: Offset,
+    pub(super) is_empty: bool,
+    pub(super) allows_gaps: bool,
+}
+
+impl Continuation {
+    /// Finds the batches that continue the log, and the offset after them. Reads only headers.
+    /// Fails if the first new batch is unfit; a later one is first in the next response.
+    pub(super) fn scan(&self, records: &[u8]) -> Result<(Range<usize>, Offset), StopCause> {
+        let (mut batches, mut fit, mut end) = (Batches::new(records), 0..0, self.log_end);
+        let fault = loop {
+            let Some(batch) = batches.next() else { break fault_of(batches.end()) };
+            let header = batch.header();
+            if fit.is_empty() && header.next_offset() <= self.position {
+                fit = batches.position()..batches.position();
+                continue;
+            }
+            if let Some(fault) = self.fault(header, end) {
+                break Some(if batch.checksum_holds() { fault } else { StopCause::Damaged });
+            }
+            (fit.end, end) = (batches.position(), header.next_offset());
+        };
+        fault.filter(|_| fit.is_empty()).map_or(Ok((fit, end)), Err)
+    }
+
+    fn fault(&self, header: &BatchHeader, end: Offset) -> Option<StopCause> {
+        let (base, next) = (header.base_offset, header.next_offset());
+        let is_valid = base >= Offset::ZERO && next > base && valid_offset(next.get()).is_some();
+        // The checksum does not cover the base offset. Without a gap, a batch may lie above the high
+        // watermark, which Kafka notes before it reads.
+        if !is_valid || (base > end.max(self.position) && next > self.source_end) {
+            return Some(StopCause::Damaged);
+        }
+        // A source begins anew only while it is empty, so this batch never follows records.
+        let is_misplaced = marks_new_beginning(header) && (end > self.log_end || !self.is_empty);
+        if base < end || is_misplaced {
+            return Some(StopCause::Diverged);
+        }
+        (!self.allows_gaps && (base > end || lacks_records(header))).then_some(StopCause::Compacted)
+    }
+}
+
+pub(super) fn fault_of(end: Option<BatchesEnd>) -> Option<StopCause> {
+    match end? {
+        BatchesEnd::OldFormat(_) => Some(StopCause::OldFormat),
+        BatchesEnd::Garbage(_) => Some(StopCause::Damaged),
+        BatchesEnd::Exact | BatchesEnd::Partial { .. } => None,
+    }
+}
+
+/// Whether this is the reset with which [`CopyHost::begin_at`](super::CopyHost::begin_at) moves the
+/// end of an empty log.
+pub(super) fn marks_new_beginning(header: &BatchHeader) -> bool {
+    is_producer_reset(header) && header.max_timestamp == Timestamp::NONE
+}
+
+fn lacks_records(header: &BatchHeader) -> bool {
+    header.record_count <= header.last_offset_delta && !is_producer_reset(header)
+}
+
+/// The length of the intact batches that begin within `bytes_max`, and the last one's header.
+pub(super) fn intact_slice(batches: &[u8], bytes_max: usize) -> Option<(usize, BatchHeader)> {
+    let (mut batches, mut slice) = (Batches::new(batches), None);
+    while batches.position() < bytes_max
+        && let Some(batch) = batches.next().filter(Batch::checksum_holds)
+    {
+        slice = Some((batches.position(), *batch.header()));
+    }
+    slice
+}
+
+/// Whether the source still has the last copied batch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Likeness {
+    Same,
+    Different,
+    /// The two sides have no record in common, or one cannot be decompressed.
+    Unknown,
+}
+
+impl Likeness {
+    /// Returns `None` if compaction has rewritten a batch, so that only the records can tell.
+    pub(super) fn of_headers(ours: &BatchHeader, theirs: &BatchHeader) -> Option<Self> {
+        let origin = |it: &BatchHeader| {
+            (
+                it.base_offset,
+                it.last_offset_delta,
+                it.producer_id,
+                it.producer_epoch,
+                it.base_sequence,
+            )
+        };
+        let is_rewritten =
+            |it: &BatchHeader| lacks_records(it) || it.attributes.has_delete_horizon();
+        if theirs.base_offset >= ours.next_offset() {
+            Some(Self::Unknown)
+        } else if origin(ours) != origin(theirs) {
+            Some(Self::Different)
+        } else if ours.crc == theirs.crc {
+            Some(Self::Same)
+        } else {
+            (!is_rewritten(ours) && !is_rewritten(theirs)).then_some(Self::Different)
+        }
+    }
+
+    /// Compares the records that both batches still have. It decompresses, so it runs in a job.
+    pub fn of_records(ours: &[u8], theirs: &[u8]) -> Self {
+        let (mut our_section, mut their_section) = (Vec::new(), Vec::new());
+        let mut theirs = records_of(theirs, &mut their_section).peekable();
+        let mut likeness = Self::Unknown;
+        for record in records_of(ours, &mut our_section) {
+            while theirs.next_if(|it| it.offset < record.offset).is_some() {}
+            match theirs.next_if(|it| it.offset == record.offset) {
+                Some(other) if is_same_record(&record, &other) => likeness = Self::Same,
+                Some(_) => return Self::Different,
+                None => {}
+            }
+        }
+        likeness
+    }
+}
+
+fn records_of<'a>(batch: &'a [u8], section: &'a mut Vec<u8>) -> impl Iterator<Item = Record<'a>> {
+    let batch = Batch::first(batch).ok().filter(Batch::checksum_holds);
+    let records = batch.and_then(|it| it.records(COMPARED_BYTES_MAX, section).ok());
+    records.into_iter().flatten().map_while(Result::ok)
+}
+
+/// Kafka's cleaner encodes the names of headers again, which changes those that are not UTF-8.
+fn is_same_record(one: &Record<'_>, other: &Record<'_>) -> bool {
+    (one.timestamp, one.key, one.value) == (other.timestamp, other.key, other.value)
+        && one.headers.iter().map(|it| it.value).eq(other.headers.iter().map(|it| it.value))
+}

@@ -1,0 +1,65 @@
+//! The resets in a partition's log. Equal producer ids before and after a reset belong to producers
+//! of different clusters.
+
+use super::{Gaps, Marker, Producers};
+use crate::planted::{Bug, planted};
+use crate::record::{BatchHeader, producer_reset};
+use crate::types::{Offset, Timestamp};
+
+/// Each switch adds one reset. The limit guards against a source that sends nothing else.
+const RESETS_MAX: usize = 64;
+/// Bounds the work of one turn.
+const ABORTS_AT_ONCE: usize = 256;
+
+impl Producers {
+    #[cold]
+    pub(super) fn reset(&mut self, offset: Offset) {
+        self.restore_reset(offset);
+        if planted(Bug::MirrorKeepsProducers) {
+            return;
+        }
+        (self.entries, self.refused) = Default::default();
+        self.gaps = Gaps::default();
+        if let Some(transactions) = &mut self.transactions {
+            transactions.reset();
+        }
+    }
+
+    /// The offsets of the latest resets, ascending. Kafka's snapshots do not have them.
+    pub fn resets(&self) -> &[Offset] {
+        &self.resets
+    }
+
+    /// Restores one of the [`Producers::resets`] from a checkpoint.
+    pub fn restore_reset(&mut self, offset: Offset) {
+        if self.resets.len() == RESETS_MAX {
+            self.resets.remove(0);
+        }
+        self.resets.push(offset);
+    }
+
+    /// The next batches that end a copy whose log ends at `end`: abort markers while transactions
+    /// are open, and then the reset.
+    pub fn closing_batches(&self, mut end: Offset, timestamp: Timestamp) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        let open = self.open_transactions().filter(|_| !planted(Bug::MirrorLeavesTransactionsOpen));
+        for (count, (producer_id, entry)) in open.enumerate() {
+            if count == ABORTS_AT_ONCE {
+                return bytes;
+            }
+            let marker = Marker {
+                producer_id,
+                producer_epoch: entry.epoch,
+                committed: false,
+                coordinator_epoch: entry.coordinator_epoch.max(0),
+                transaction_version: 0,
+            };
+            let (header, body) = marker.batch(timestamp);
+            bytes.extend(BatchHeader { base_offset: end, ..header }.encode());
+            bytes.extend(body);
+            end = end.plus(1);
+        }
+        bytes.extend(producer_reset(end, timestamp));
+        bytes
+    }
+}
