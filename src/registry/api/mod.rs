@@ -59,6 +59,8 @@ pub struct RestHandler<'a> {
     pub call: &'a RestCall,
     pub results: &'a ParserResults,
     pub is_permitted: bool,
+    /// Set while a mirror copies `_schemas` from another cluster.
+    pub is_mirrored: bool,
 }
 
 impl<'a> RestHandler<'a> {
@@ -124,7 +126,15 @@ impl<'a> RestHandler<'a> {
 pub fn decide_in_process(catalog: &Catalog, call: &RestCall) -> Result<RestDecision, RestError> {
     let (mut parser, mut results) = (TaskParser::default(), ParserResults::new());
     loop {
-        match (RestHandler { catalog, call, results: &results, is_permitted: true }).decide() {
+        match (RestHandler {
+            catalog,
+            call,
+            results: &results,
+            is_permitted: true,
+            is_mirrored: false,
+        })
+        .decide()
+        {
             Ok(decision) => return Ok(decision),
             Err(Undecided::Refused(error)) => return Err(error),
             Err(Undecided::NeedsPermission) => unreachable!("the caller is permitted"),

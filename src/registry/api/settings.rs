@@ -117,6 +117,9 @@ impl RestHandler<'_> {
 
     /// A mode of another registry that is unknown here allows no change.
     pub(super) fn mode(&self, scope: &SubjectScope) -> RegistryMode {
+        if self.is_mirrored {
+            return RegistryMode::ReadOnly;
+        }
         let [own, global] = [scope.clone(), None].map(|scope| {
             let stored = self.catalog.setting(&CatalogKey::Mode(scope)).filter(|it| !it.is_empty());
             stored.map(|it| RegistryMode::of(it).unwrap_or(RegistryMode::ReadOnly))
@@ -125,7 +128,18 @@ impl RestHandler<'_> {
         overriding.or(own).or(global).unwrap_or(RegistryMode::ReadWrite)
     }
 
+    fn need_own_log(&self) -> Result<(), RestError> {
+        match self.is_mirrored {
+            true => Err(RestCode::Forbidden.because(
+                "The registry is in read-only mode while _schemas is mirrored: make the change at \
+                 the source, or run `millstream mirror promote`",
+            )),
+            false => Ok(()),
+        }
+    }
+
     pub(super) fn need_writable(&self, scope: &SubjectScope) -> Result<(), RestError> {
+        self.need_own_log()?;
         match self.mode(scope) {
             RegistryMode::ReadWrite | RegistryMode::Import => Ok(()),
             _ => Err(RestCode::Forbidden.because(format!("{} is in read-only mode", named(scope)))),
@@ -177,6 +191,7 @@ impl RestHandler<'_> {
 
     pub(super) fn set_mode(&self, scope: &SubjectScope, mode: RegistryMode) -> Decided {
         scope.as_deref().map_or(Ok(()), check_subject)?;
+        self.need_own_log()?;
         let has_live = || match scope {
             Some(subject) => self.catalog.versions(subject).iter().any(|it| !it.is_deleted),
             None => self.catalog.subjects("").flat_map(|it| it.1).any(|it| !it.is_deleted),
@@ -224,6 +239,7 @@ impl RestHandler<'_> {
     }
 
     pub(super) fn delete_mode(&self, scope: &SubjectScope) -> Decided {
+        self.need_own_log()?;
         self.delete_setting(scope, CatalogKey::Mode, &json!({ "mode": self.mode(scope).name() }))
     }
 }

@@ -19,6 +19,9 @@ pub(crate) use self::records::{CatalogKey, SchemaFields, SchemaView, to_json};
 /// The ids that are skipped after a known loss of records, and after each election.
 const ID_MARGIN: i32 = 100_000;
 const ELECTION_ID_MARGIN: i32 = 1_000;
+/// Stands for the switch of a mirrored `_schemas`, whose source may have given further ids. No
+/// stored record has this key.
+pub(crate) const SWITCH_KEY: &[u8] = b"switch";
 
 /// A subject and the number of one of its versions.
 pub(crate) type VersionName = (Arc<str>, i32);
@@ -86,6 +89,10 @@ impl Catalog {
         value: Option<&[u8]>,
         changed: &mut BTreeSet<Arc<str>>,
     ) -> Result<(), String> {
+        if key == SWITCH_KEY {
+            self.highest_id = self.highest_id.saturating_add(ID_MARGIN);
+            return Ok(());
+        }
         let applied = CatalogKey::decode(key).and_then(|decoded| {
             let Some(decoded) = decoded else { return Ok(()) };
             if decoded.encode() != key {

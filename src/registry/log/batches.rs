@@ -3,8 +3,9 @@
 use std::time::SystemTime;
 
 use super::{LogError, LogPosition, LogRecord};
+use crate::catalog::SWITCH_KEY;
 use crate::metadata::SCHEMAS_TOPIC;
-use crate::record::{BatchBuilder, BatchOptions, Batches, NewRecord};
+use crate::record::{BatchBuilder, BatchOptions, Batches, NewRecord, is_producer_reset};
 use crate::types::{LeaderEpoch, Timestamp};
 
 /// Limit on the decompressed records of one batch.
@@ -43,6 +44,9 @@ pub(super) fn decode(bytes: &[u8], position: &mut LogPosition) -> Result<Vec<Log
         let (header, from) = (batch.header(), position.offset);
         if !batch.checksum_holds() {
             return Err(damaged(from));
+        }
+        if is_producer_reset(header) && header.next_offset().get() > from {
+            records.push(LogRecord { key: SWITCH_KEY.to_vec(), value: None });
         }
         // Compaction leaves empty batches, which have nothing to decompress.
         let all = (header.record_count > 0).then(|| batch.records(SECTION_BYTES_MAX, &mut scratch));

@@ -17,6 +17,7 @@ use crate::api::{
     RestHandler, Undecided,
 };
 use crate::catalog::CatalogRecord;
+use crate::config::{MirrorState, TopicMirror};
 use crate::follower::{LogFollower, lock};
 use crate::log::{LogError, LogPosition, LogRecord, SchemaLog};
 use crate::runtime::{
@@ -140,12 +141,19 @@ impl Registry {
         .await
     }
 
+    fn is_mirrored(&self) -> bool {
+        let cluster = self.observer.registry_link().whereabouts(Duration::ZERO, |_| true);
+        let mirror = cluster.and_then(|it| TopicMirror::read(&it.topic.as_ref()?.settings));
+        mirror.is_some_and(|it| it.state != MirrorState::Switched)
+    }
+
     fn attempt(
         &self,
         call: &RestCall,
         results: &ParserResults,
         is_permitted: bool,
     ) -> Result<DecisionAt, Undecided> {
+        let is_mirrored = call.freshness() != Freshness::Any && self.is_mirrored();
         let state = self.follower.state();
         if !state.is_loaded && call.freshness() != Freshness::Any {
             return Err(RestCode::NoLeader
@@ -153,7 +161,8 @@ impl Registry {
                 .into());
         }
         Ok((
-            RestHandler { catalog: &state.catalog, call, results, is_permitted }.decide()?,
+            RestHandler { catalog: &state.catalog, call, results, is_permitted, is_mirrored }
+                .decide()?,
             state.position,
         ))
     }
