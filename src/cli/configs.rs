@@ -9,6 +9,7 @@ use super::output::{print, print_rows};
 use super::{Bootstrap, CliError, ReportArgs, units};
 use crate::client::ClientError;
 use crate::client::configs::{Resource, Setting, alter, describe};
+use crate::config::{check_mirror_value, split_mirror_setting};
 use crate::protocol::ErrorCode;
 
 /// Show and change settings of topics, brokers, groups and client metrics
@@ -123,6 +124,12 @@ pub(super) fn run(args: &ConfigsArgs) -> Result<(), CliError> {
             print_rows(settings.iter().map(row).collect(), report.json, &none)
         }
         ConfigsAction::Set { of, settings, how } => {
+            // No request can carry such a value, so the controller cannot explain its refusal.
+            for (name, value) in settings.iter().filter(|(_, it)| it.len() > i16::MAX as usize) {
+                if let Some((_, key)) = split_mirror_setting(name) {
+                    check_mirror_value(key, value).map_err(CliError::Message)?;
+                }
+            }
             let changes: Vec<_> =
                 settings.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect();
             change(&of.resource(), &changes, how)

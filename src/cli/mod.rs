@@ -27,6 +27,7 @@ mod log_dirs;
 mod man;
 mod metadata_home;
 mod migrate;
+mod mirror;
 mod moves;
 mod names;
 mod node_layout;
@@ -100,6 +101,7 @@ enum Command {
     Schemas(schemas::SchemasArgs),
     Cluster(cluster::ClusterArgs),
     Migrate(migrate::MigrateArgs),
+    Mirror(mirror::MirrorArgs),
     Restore(restore::RestoreArgs),
     Bucket(bucket::BucketArgs),
     Configs(configs::ConfigsArgs),
@@ -140,6 +142,7 @@ pub fn run() -> ExitCode {
         Command::SchemaWorker => crate::registry::run_worker(),
         Command::Cluster(args) => cluster::run(&args),
         Command::Migrate(args) => migrate::run(&args),
+        Command::Mirror(args) => mirror::run(&args),
         Command::Restore(args) => restore::run(&args),
         Command::Bucket(args) => bucket::run(&args),
         Command::Configs(args) => configs::run(&args),

@@ -12,6 +12,7 @@ use super::names::{complete_topic, complete_transactional_id};
 use super::output::{Progress, print, print_json, print_rows};
 use super::question::Consent;
 use super::{Bootstrap, CliError, ReportArgs, timestamp};
+use crate::client::queries::is_mirror_copy;
 use crate::client::transactions::{
     PartitionTransaction, TransactionInfo, abort_hanging, describe, fence, hanging_in, list,
     open_in,
@@ -299,6 +300,12 @@ fn abort_by_id(args: &AbortArgs) -> Result<(), CliError> {
 fn abort_at(args: &AbortArgs, topic: &str, index: i32, offset: i64) -> Result<(), CliError> {
     let mut cluster = args.bootstrap.cluster()?;
     cluster.topic(topic, false)?;
+    if is_mirror_copy(&mut cluster, topic)? {
+        bail!(
+            "topic {topic} is mirrored: end the transaction at the source, or abort all with \
+             `millstream mirror failover`"
+        );
+    }
     let place = format!("offset {offset} of {topic} partition {index}");
     let is_it =
         |it: &PartitionTransaction| (it.partition.1, it.start_offset.get()) == (index, offset);

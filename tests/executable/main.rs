@@ -4,6 +4,7 @@
 mod bad_input;
 mod cli;
 mod migration;
+mod mirror;
 mod packaging;
 mod registry;
 mod security;

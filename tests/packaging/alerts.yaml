@@ -135,6 +135,30 @@ MillstreamUploadsBehind:
   minute: 1
   labels: {job: millstream, instance: a, topic: orders}
   summary: a has records of orders that have waited 2 hours for their upload
+MillstreamMirrorBehind:
+  fires: {'millstream_mirror_lag_seconds{mirror="east",topic="orders"}': 61+60x5}
+  quiet: {'millstream_mirror_lag_seconds{mirror="east",topic="orders"}': 61+60x3 1 1}
+  minute: 5
+  labels: {job: millstream, mirror: east}
+  summary: A failover of mirror east would lose over a minute of records
+MillstreamMirrorStopped:
+  fires: {'millstream_mirror_stopped_partitions{mirror="east",topic="orders"}': 0 1}
+  quiet: {'millstream_mirror_stopped_partitions{mirror="east",topic="orders"}': 1 0}
+  minute: 1
+  labels: {job: millstream, mirror: east}
+  summary: Mirror east has stopped copying partitions
+MillstreamMirrorOffsetsOld:
+  fires: {'millstream_mirror_offsets_age_seconds{mirror="east"}': 301+60x5}
+  quiet: {'millstream_mirror_offsets_age_seconds{mirror="east"}': 299x5}
+  minute: 5
+  labels: {job: millstream, mirror: east}
+  summary: Mirror east does not copy group offsets
+MillstreamMirrorFailing:
+  fires: {'millstream_mirror_problems{mirror="east"}': 1x15}
+  quiet: {'millstream_mirror_problems{mirror="east"}': 1x14 0}
+  minute: 15
+  labels: {job: millstream, mirror: east}
+  summary: Requests of mirror east keep failing
 MillstreamGroupBehind:
   fires: {'millstream_group_lag_seconds{group="billing",topic="orders"}': 301x10}
   quiet: {'millstream_group_lag_seconds{group="billing",topic="orders"}': 299x10}

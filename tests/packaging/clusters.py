@@ -6,6 +6,7 @@ import re
 import ssl
 
 import jobs
+import mirror_samples
 from chart import Release, require
 from kubernetes import MILLSTREAM, SIGSYS, Cluster, Pod, get, zone_of
 from sandbox import PYTHON, Failed, shell
@@ -244,4 +245,5 @@ def single(folder):
 
     page = cluster.wait("a skipped compaction and an upload", page_with_rare_metrics)
     (folder / f"{pod.name}.metrics").write_text(page)
+    mirror_samples.record(cluster, folder)
     jobs.check_plain_load(cluster, "single")

@@ -144,6 +144,33 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has records of {{ $labels.topic }} that have waited 2 hours for their upload"
           description: Local segments stay until they are uploaded. The node's log names the cause.
+      - alert: MillstreamMirrorBehind
+        expr: max by (job, mirror) (millstream_mirror_lag_seconds{job=~"millstream.*"}) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A failover of mirror {{ $labels.mirror }} would lose over a minute of records"
+          description: The source is silent, or the mirror is paused or too slow. Run `millstream mirror status`.
+      - alert: MillstreamMirrorStopped
+        expr: sum by (job, mirror) (millstream_mirror_stopped_partitions{job=~"millstream.*"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} has stopped copying partitions"
+          description: "`millstream mirror status` names the partitions, the cause and the remedy."
+      - alert: MillstreamMirrorOffsetsOld
+        expr: max by (job, mirror) (millstream_mirror_offsets_age_seconds{job=~"millstream.*"}) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} does not copy group offsets"
+          description: After a failover, consumers would repeat records. Run `millstream mirror status`.
+      - alert: MillstreamMirrorFailing
+        expr: max by (job, mirror) (millstream_mirror_problems{job=~"millstream.*"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Requests of mirror {{ $labels.mirror }} keep failing"
+          description: New topics, settings or ACLs may be missing. `millstream mirror status` has the errors.
       - alert: MillstreamGroupBehind
         expr: max by (job, group, topic) (millstream_group_lag_seconds{job=~"millstream.*"}) > 300
         for: 10m

@@ -6,6 +6,7 @@
 
 mod files;
 mod layer;
+mod mirror_file;
 mod options;
 mod registry;
 
@@ -14,6 +15,7 @@ use std::{env, fs};
 
 pub(super) use self::files::profile_path;
 use self::layer::Layer;
+pub(super) use self::mirror_file::MirrorFile;
 pub(super) use self::options::{ClientOptions, SourceOptions};
 use super::{CliError, password};
 use crate::config::{SecurityOptions, SecurityProtocol};

@@ -10,8 +10,8 @@ use crate::cli::output::{print, print_json};
 use crate::cli::{CliError, node_layout, units};
 use crate::config::Endpoint;
 use crate::migration::{
-    Disk, ExportPlan, ExportSummary, NodeDirectories, NodeLayers, Obstacle, ObstacleKind, Occupant,
-    finish_handover,
+    Disk, ExportPlan, ExportSummary, NodeDirectories, NodeLayers, Objections, Obstacle,
+    ObstacleKind, Occupant, finish_handover,
 };
 
 /// Hand the directories of a stopped Millstream node to Apache Kafka
@@ -34,11 +34,11 @@ pub(super) struct ExportArgs {
     json: bool,
 }
 
-/// Plans the export of a node that Millstream has.
+/// Plans the export of a node that Millstream has. Also returns the warnings.
 pub(super) fn plan(
     settings: &NodeSettings,
     node: &StoppedDirectories,
-) -> Result<ExportPlan, Vec<Obstacle>> {
+) -> Result<(ExportPlan, Vec<Obstacle>), Vec<Obstacle>> {
     let StoppedDirectories { directories, files, .. } = node;
     // Kafka looks for the metadata log only there, and refuses to find it elsewhere.
     let expected = settings.for_metadata.as_ref().unwrap_or(&settings.log_directories[0]);
@@ -56,7 +56,9 @@ pub(super) fn plan(
     let mut obstacles = ownership::left_by_root(&plan.directories);
     obstacles.extend(layers.obstacles_for_kafka());
     obstacles.extend(layers.need_of_file().filter(|_| settings.file.is_none()));
-    if obstacles.is_empty() { Ok(plan) } else { Err(obstacles) }
+    let mirrors = Objections::to_mirrors(&layers, &plan.cluster, now().timestamp);
+    obstacles.extend(mirrors.obstacles);
+    if obstacles.is_empty() { Ok((plan, mirrors.warnings)) } else { Err(obstacles) }
 }
 
 pub(super) fn run(args: &ExportArgs) -> Result<(), CliError> {
@@ -76,7 +78,10 @@ pub(super) fn run(args: &ExportArgs) -> Result<(), CliError> {
             false => print(format!("Kafka can already open {}\n", directories.root)),
         };
     }
-    let plan = plan(&settings, &node).map_err(refused)?;
+    let (plan, warnings) = plan(&settings, &node).map_err(refused)?;
+    if !warnings.is_empty() {
+        eprint!("millstream: warning:\n{}", list_obstacles(&warnings));
+    }
     home.iter().try_for_each(|home| home.complete(*files, directories.node))?;
     let summary = plan.execute(files).map_err(interrupted)?;
     let needed = kafka_settings(directories, &summary, &settings.controller_endpoint());

@@ -3,6 +3,7 @@
 mod check;
 mod export;
 mod fleet;
+mod mirroring;
 pub(super) mod ownership;
 mod plan;
 mod status;

@@ -2,12 +2,12 @@
 
 use clap::{Args, ValueEnum};
 
-use super::Product;
 use super::fleet::{Fleet, FleetNode};
+use super::{Product, list_obstacles, mirroring};
 use crate::cli::json::Json;
 use crate::cli::output::{print, print_json};
 use crate::cli::{CliError, ReportArgs, units};
-use crate::client::visibility;
+use crate::client::{Cluster, visibility};
 
 const FILE: &str = "server.properties";
 const HEALTH: &str = "millstream cluster health --wait";
@@ -15,20 +15,21 @@ const HEALTH: &str = "millstream cluster health --wait";
 /// Print the steps that move this cluster, and change nothing
 ///
 /// Nodes that already run the target are left out, so the command can be run again after any step. The opposite
-/// --to prints the way back.
+/// --to prints the way back. A cluster that Millstream cannot join, such as one with ZooKeeper, is moved by a mirror.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   millstream migrate plan --bootstrap kafka1:9092
   millstream migrate plan --by reassignment
+  millstream migrate plan --by mirror
   millstream migrate plan --to kafka --json")]
 pub(super) struct PlanArgs {
     /// The program that all nodes are to run
     #[arg(long, value_name = "PROGRAM", default_value = "millstream")]
     to: Product,
-    /// How the nodes are exchanged
-    #[arg(long, value_name = "METHOD", default_value = "swap")]
-    by: MigrationMethod,
+    /// How the cluster is moved [default: swap, or mirror where no node can be swapped]
+    #[arg(long, value_name = "METHOD")]
+    by: Option<MigrationMethod>,
     #[command(flatten)]
     report: ReportArgs,
 }
@@ -39,9 +40,18 @@ enum MigrationMethod {
     Swap,
     /// Start new brokers, and copy the partitions to them
     Reassignment,
+    /// Copy topics and offsets to a new cluster, without access to the old one's nodes
+    Mirror,
 }
 
-struct PlanStep {
+struct MigrationPlan {
+    method: MigrationMethod,
+    /// The reason why only a mirror applies.
+    reason: Option<&'static str>,
+    steps: Vec<PlanStep>,
+}
+
+pub(super) struct PlanStep {
     text: String,
     /// The node on whose machine the commands run; `None` for any machine that reaches the cluster.
     node: Option<i32>,
@@ -49,16 +59,15 @@ struct PlanStep {
 }
 
 impl PlanStep {
-    fn anywhere(text: impl Into<String>, commands: &[&str]) -> Self {
+    pub(super) fn anywhere(text: impl Into<String>, commands: &[&str]) -> Self {
         let commands = commands.iter().map(|command| (*command).to_owned()).collect();
         Self { text: text.into(), node: None, commands }
     }
 }
 
 pub(super) fn run(args: &PlanArgs) -> Result<(), CliError> {
-    let fleet = &Fleet::gather(&mut args.report.bootstrap.cluster()?, args.to)?;
-    visibility::require_complete(fleet.overview.gap)?;
-    let steps = steps(fleet, args.by)?;
+    let MigrationPlan { method, reason, steps } =
+        plan(&mut args.report.bootstrap.cluster()?, args)?;
     if args.report.json {
         let steps = steps.iter().map(|PlanStep { text, node, commands }| {
             let commands = Json::list(commands.iter().map(Json::text));
@@ -69,19 +78,71 @@ pub(super) fn run(args: &PlanArgs) -> Result<(), CliError> {
             ])
         });
         return print_json(&Json::object([
-            ("to", fleet.target.json()),
+            ("to", args.to.json()),
+            ("by", method.to_possible_value().map(|it| Json::text(it.get_name())).into()),
+            ("reason", reason.map(Json::text).into()),
             ("steps", Json::list(steps)),
         ]));
     }
     if steps.is_empty() {
-        return print(format!("all nodes run {}\n", fleet.target.name()));
+        return print(format!("all nodes run {}\n", args.to.name()));
     }
     let mut text = String::new();
+    match (reason, method) {
+        (Some(reason), MigrationMethod::Mirror) => {
+            text += &format!(
+                "No node can be swapped: {reason}. A mirror moves it, and keeps its offsets.\n"
+            )
+        }
+        (Some(reason), _) => eprintln!("millstream: {reason}: only --by mirror applies now"),
+        (None, _) if args.by.is_none() && args.to == Product::Millstream => {
+            eprintln!("millstream: {}", mirroring::OFFER)
+        }
+        (None, _) => {}
+    }
     for (number, step) in (1..).zip(&steps) {
         text += &format!("{number}. {}\n", step.text);
         text.extend(step.commands.iter().map(|command| format!("     {command}\n")));
     }
     print(text)
+}
+
+fn plan(cluster: &mut Cluster, args: &PlanArgs) -> Result<MigrationPlan, CliError> {
+    let by_mirror = |cluster: &mut Cluster, reason| {
+        Ok(MigrationPlan {
+            method: MigrationMethod::Mirror,
+            reason,
+            steps: mirroring::steps(cluster)?,
+        })
+    };
+    match (args.by, args.to) {
+        (Some(MigrationMethod::Mirror), Product::Millstream) => return by_mirror(cluster, None),
+        (Some(MigrationMethod::Mirror), Product::Kafka) => {
+            bail!("a mirror copies only into Millstream: use --by swap, or MirrorMaker 2")
+        }
+        _ => cluster.brokers()?,
+    };
+    let fleet = Fleet::gather(cluster, args.to);
+    let reason = match args.to {
+        Product::Millstream => mirroring::reason(cluster, fleet.as_ref().ok())?,
+        Product::Kafka => None,
+    };
+    if reason.is_some() && args.by.is_none() {
+        return by_mirror(cluster, reason);
+    }
+    let fleet =
+        fleet.and_then(|it| Ok(visibility::require_complete(it.overview.gap).map(|()| it)?));
+    let fleet = fleet.map_err(|error| match args.to {
+        Product::Millstream => failure!("{error}; {}", mirroring::OFFER),
+        Product::Kafka => error,
+    })?;
+    if args.to == Product::Kafka
+        && let mirrors @ [_, ..] = &mirroring::obstacles(cluster)?[..]
+    {
+        bail!("the cluster cannot go back to Kafka:\n{}", list_obstacles(mirrors).trim_end());
+    }
+    let method = args.by.unwrap_or(MigrationMethod::Swap);
+    Ok(MigrationPlan { method, reason, steps: steps(&fleet, method)? })
 }
 
 fn steps(fleet: &Fleet, method: MigrationMethod) -> Result<Vec<PlanStep>, CliError> {
@@ -96,7 +157,6 @@ fn steps(fleet: &Fleet, method: MigrationMethod) -> Result<Vec<PlanStep>, CliErr
     let check = format!("millstream migrate check --to {}", fleet.target.name().to_lowercase());
     let mut steps = vec![PlanStep::anywhere("Remove all obstacles.", &[&export, &check])];
     match method {
-        MigrationMethod::Swap => steps.extend(left.iter().flat_map(|node| swap(fleet, node, ""))),
         MigrationMethod::Reassignment if fleet.overview.status.quorum.is_none() => {
             bail!("no other broker can join this one, since it has no KRaft quorum: use --by swap");
         }
@@ -108,6 +168,7 @@ fn steps(fleet: &Fleet, method: MigrationMethod) -> Result<Vec<PlanStep>, CliErr
             }
             steps.extend(reassignment(fleet, &left));
         }
+        _ => steps.extend(left.iter().flat_map(|node| swap(fleet, node, ""))),
     }
     let elect = "millstream cluster elect-leaders";
     steps

@@ -8,6 +8,7 @@ use std::process::{Child, Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
+use super::mirrors;
 use super::schemas::SchemaRestore;
 use crate::cli::CliError;
 use crate::client::{Cluster, OffsetAt, groups, offsets};
@@ -83,5 +84,6 @@ fn fill(plan: &RestorePlan, schemas: &SchemaRestore<'_>, address: &str) -> Resul
     for (group, committed) in &plan.offsets {
         groups::commit(&mut cluster, group, None, committed)?;
     }
-    schemas.fill(plan, &mut cluster)
+    schemas.fill(plan, &mut cluster)?;
+    mirrors::mark_schemas(plan, &mut cluster)
 }

@@ -1,6 +1,7 @@
 //! `millstream restore`.
 
 mod first_start;
+mod mirrors;
 mod moment;
 mod report;
 mod schemas;

@@ -1,7 +1,7 @@
 //! Prints the plan of a restore, or its result.
 
 use super::schemas::SchemaRestore;
-use super::{RestoreArgs, moment};
+use super::{RestoreArgs, mirrors, moment};
 use crate::cli::json::Json;
 use crate::cli::output::{print, print_json};
 use crate::cli::{CliError, timestamp, units};
@@ -74,6 +74,7 @@ fn warnings(plan: &RestorePlan) -> Vec<String> {
         )
     }));
     all.extend(plan.moment.iter().flat_map(moment::warnings));
+    all.extend(mirrors::warnings(plan));
     all
 }
 

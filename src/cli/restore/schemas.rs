@@ -9,7 +9,6 @@ use crate::cli::{CliError, timestamp, units};
 use crate::client::admin::{NewTopic, create_topic};
 use crate::client::configs::{self, Resource};
 use crate::client::{Acks, Cluster, OutgoingRecord, Producer, ProducerOptions};
-use crate::config::asks_for_tiering;
 use crate::controller::schemas_topic;
 use crate::metadata::SCHEMAS_TOPIC;
 use crate::migration::{RestorePlan, StoredSchemaBackup, StoredSchemas};
@@ -80,7 +79,7 @@ impl<'a> SchemaRestore<'a> {
         if number.is_some() && own.chosen().is_none() {
             return Err("--schemas-backup: there is no such backup; --json lists them".to_owned());
         }
-        if topic.is_some_and(|(it, set)| asks_for_tiering(set) || it.replaced_settings.is_some()) {
+        if plan.has_tiered_schemas() {
             own.warn("is tiered: it gets its uploaded records, and later ids may be given again");
             return Ok(own);
         }

@@ -7,6 +7,7 @@ import { options, pageName } from "./location.js";
 import { access } from "./pages/access.js";
 import { group, groups, transactions } from "./pages/groups.js";
 import { latency } from "./pages/latency.js";
+import { mirror, mirrors } from "./pages/mirrors.js";
 import { node, nodes } from "./pages/nodes.js";
 import { overview } from "./pages/overview.js";
 import { records } from "./pages/records.js";
@@ -29,6 +30,8 @@ const PAGES = new Map(Object.entries({
   group: ["Groups", group],
   schemas: ["Schemas", schemas],
   subject: ["Schemas", subject],
+  mirrors: ["Mirrors", mirrors],
+  mirror: ["Mirrors", mirror],
   latency: ["Latency", latency],
   transactions: ["Transactions", transactions],
   access: ["Users and ACLs", access],

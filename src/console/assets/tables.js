@@ -13,8 +13,8 @@ import { options, setOptions } from "./location.js";
 /** @type {Record<string, string[]>} */
 const TONES = {
   good: ["up", "online", "in sync", "met", "Stable", "ALLOW", "allow", "leader", "live"],
-  warning: ["maintenance", "cordoned", "under-replicated", "missed", "warning", "PreparingRebalance", "CompletingRebalance"],
-  problem: ["down", "offline", "full", "burning", "problem", "DENY", "deny"],
+  warning: ["maintenance", "cordoned", "under-replicated", "missed", "warning", "PreparingRebalance", "CompletingRebalance", "paused", "switching", "draining"],
+  problem: ["down", "offline", "full", "burning", "problem", "DENY", "deny", "stopped"],
 };
 /** The color of each stage of a request, and of each cause of a delay. @type {Record<string, number>} */
 const COLORS = { disk: 0, commit: 0, replication: 1, answer: 1, core: 2, append: 2, checkpoint: 3, quota: 4, room: 4 };

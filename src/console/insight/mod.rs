@@ -5,6 +5,7 @@ pub mod acl_forms;
 pub mod copy_meter;
 pub mod doctor;
 pub mod figures;
+pub mod mirrors;
 pub mod objectives;
 pub mod overview;
 pub mod place;

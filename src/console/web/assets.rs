@@ -9,7 +9,7 @@ macro_rules! files {
     ($($name:literal,)*) => { [$(($name, include_str!(concat!("../assets/", $name)))),*] };
 }
 
-static FILES: [(&str, &str); 21] = files![
+static FILES: [(&str, &str); 22] = files![
     "index.html",
     "console.css",
     "icon.svg",
@@ -26,6 +26,7 @@ static FILES: [(&str, &str); 21] = files![
     "pages/access.js",
     "pages/groups.js",
     "pages/latency.js",
+    "pages/mirrors.js",
     "pages/nodes.js",
     "pages/overview.js",
     "pages/records.js",

@@ -68,7 +68,7 @@ fn plan(equipment: &BTreeMap<i32, NodeEquipment>) -> Vec<SubjectsByNode> {
 
 fn ask(mut cluster: Cluster, node_id: i32, address: &str, order: &SelfTestOrder) -> OrderResult {
     let name = &serde_json::to_string(order).expect("an order has no map");
-    let request = DescribeNodeRequest { node_id, kind: SELF_TEST_KIND, name, minutes: 0 };
+    let request = DescribeNodeRequest { node_id, kind: SELF_TEST_KIND, name, ..Default::default() };
     let answer = cluster.ask_at_most(address, i16::MAX, &request)?;
     let response: DescribeNodeResponse<'_> = answer.decode()?;
     if response.error_code != 0 {

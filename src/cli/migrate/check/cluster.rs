@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{CheckReport, described};
-use crate::cli::migrate::Product;
 use crate::cli::migrate::fleet::{Fleet, FleetNode};
+use crate::cli::migrate::{Product, mirroring};
 use crate::cli::output::Progress;
-use crate::cli::{CliError, stalls, units};
+use crate::cli::{CliError, stalls, timestamp, units};
 use crate::client::configs::{self, in_sync_minimums};
 use crate::client::{ClientError, Cluster, TopicInfo, grouped};
 use crate::config::{OBJECTIVES, SCHEMA_VALIDATION, asks_for_tiering};
@@ -33,6 +33,7 @@ pub(super) fn check(cluster: &mut Cluster, target: Product) -> Result<CheckRepor
         Product::Kafka => {
             report.subject += &format!("; it needs Kafka {} or later", fleet.kafka_release_min());
             report.warnings.extend(durability(cluster, topics)?);
+            report.obstacles.extend(mirroring::obstacles(cluster)?);
         }
     }
     let Objections { obstacles, warnings } = judge_settings(cluster, fleet, topics)?;
@@ -55,6 +56,7 @@ fn judge_settings(
     topics: &[TopicInfo],
 ) -> Result<Objections, ClientError> {
     let (mut found, mut unread) = (Objections::default(), Vec::new());
+    let mut expiration = None;
     // A node that already runs Kafka applies the stored settings anew at its next start.
     let is_judged =
         |it: &&FleetNode| fleet.target == Product::Kafka || it.product() != Some(fleet.target);
@@ -66,6 +68,7 @@ fn judge_settings(
             continue;
         }
         let layers = described::layers(cluster, (*id, address))?;
+        expiration = expiration.max(Some(layers.producer_expiration_millis()));
         match fleet.target {
             Product::Millstream => {
                 found.judge_node(&layers);
@@ -81,8 +84,9 @@ fn judge_settings(
     described::topic_settings(cluster, topics, |topic, values| {
         let Some(values) = values else { return unread.push(topic.to_owned()) };
         found.obstacles.extend(asks_for_tiering(values).then(|| Obstacle::tiered_topic(topic)));
-        if fleet.target == Product::Millstream {
-            found.judge_topic(topic, values);
+        match fleet.target {
+            Product::Millstream => found.judge_topic(topic, values),
+            Product::Kafka => found.judge_switched(topic, values, expiration, timestamp::now()),
         }
     })?;
     let unread = named(unread.iter().map(String::as_str));
@@ -231,6 +235,8 @@ fn early_release(node: &FleetNode) -> Option<Obstacle> {
     let level = node.software.as_ref().ok()?.metadata_version_max?;
     (level < metadata_level::CONTROLLERS).then(|| {
         let problem = format!("node {} runs Kafka {}", node.id, node.release().unwrap_or_default());
-        Obstacle::new(ObstacleKind::Release, problem, "upgrade it to Kafka 3.7 or later first")
+        let cure =
+            "upgrade it to Kafka 3.7 or later first, or use `millstream migrate plan --by mirror`";
+        Obstacle::new(ObstacleKind::Release, problem, cure)
     })
 }

@@ -46,9 +46,12 @@ pub(super) fn check(args: &NodeArgs, target: Option<Product>) -> Result<CheckRep
     }
     let (node, mut cluster) = (node.as_ref().map_err(|it| vec![it.clone()]), None);
     let directories = node.as_ref().ok().map(|node| &node.directories);
+    let mut of_export = Vec::new();
     let read = node.and_then(|node| match (target, node.occupant) {
         (Product::Kafka, Occupant::Millstream) => {
-            let summary = export::plan(&settings, node)?.summary;
+            let (plan, warnings) = export::plan(&settings, node)?;
+            let summary = plan.summary;
+            of_export = warnings;
             let replicas = units::count(summary.replicas as u64, "replica");
             let release = summary.kafka_release_min;
             Ok(format!("Millstream has left {replicas} for Kafka {release} or later"))
@@ -64,7 +67,8 @@ pub(super) fn check(args: &NodeArgs, target: Option<Product>) -> Result<CheckRep
         }
         (Product::Millstream, _) => Ok("Millstream has already taken them over".to_owned()),
     });
-    let Objections { mut obstacles, warnings } = judge(directories, cluster.as_ref());
+    let Objections { mut obstacles, mut warnings } = judge(directories, cluster.as_ref());
+    warnings.extend(of_export);
     let found = read.map_err(|found| obstacles.extend(found)).map(|text| format!(": {text}"));
     let subject = settings.log_directories.join(", ") + &found.unwrap_or_default();
     Ok(CheckReport { obstacles, warnings, ..CheckReport::new(target, subject) })

@@ -14,6 +14,23 @@ import { settings } from "./access.js";
 
 const RATE_SAMPLES_MAX = 200;
 
+/** @type {(name: string, row: any) => import("../dom.js").Child} */
+const marked = (name, { mark }) => html("span", {}, linkTo("topic")(name), mark && " ", mark && badge(mark));
+
+/** @returns {Widget} */
+function mirrorNotice() {
+  const { element, update } = rebuilt(html("p", { class: "card note" }), ({ mirror }) =>
+    mirror ? [badge("mirrored"), " This topic is read-only until mirror ", linkTo("mirror")(mirror), " switches it."] : [],
+  );
+  return {
+    element,
+    update(topic) {
+      update(topic);
+      element.toggleAttribute("hidden", !topic.mirror);
+    },
+  };
+}
+
 /**
  * @param {Viewer} viewer
  * @returns {Page}
@@ -25,7 +42,7 @@ export function topics(viewer) {
     change("create-topic", { topic: topic.trim(), partitions: numberOrNull(partitions), replication_factor: numberOrNull(replicas) }),
   );
   const list = table("topics", "All topics", "There are no topics, or none that you may describe.", [
-    ["topic", "Topic", linkTo("topic"), "long"], ["state", "State", badge], ["partitions", "Partitions", count, "number"],
+    ["topic", "Topic", marked, "long"], ["state", "State", badge], ["partitions", "Partitions", count, "number"],
     ["replicas", "Replicas", count, "number"], ["records", "Records", count, "number"], ["size_bytes", "On all disks", bytes, "number"],
     ["records_per_second", "Records/s", count, "number"], ["bytes_per_second", "Written", byteRate, "number"],
   ]);
@@ -77,7 +94,7 @@ export function topic(viewer, name) {
     charts, withFigures(part("objectives", objectives())), part("groups", groups), withFigures(ofTopic(clients)), ofTopic(partitions),
     offered(viewer, "Move a partition", mover), settings(viewer, { topic: name }),
   ].filter((it) => it !== false));
-  const [all, withRates] = [together("stack", part("topic", sums), details), rateRecorder()];
+  const [all, withRates] = [together("stack", part("topic", mirrorNotice(), sums), details), rateRecorder()];
   details.element.toggleAttribute("hidden", true);
   const update = (/** @type {any} */ response) => {
     const { error, is_internal: isInternal } = response.topic;

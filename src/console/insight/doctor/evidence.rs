@@ -13,6 +13,7 @@ use crate::client::reassignments::THROTTLED;
 use crate::client::transactions::{PartitionTransaction, hanging_among};
 use crate::client::{ClientError, Cluster, TopicInfo, nodes};
 use crate::insight::copy_meter::CopyMeter;
+use crate::insight::mirrors::MirrorStatus;
 use crate::insight::objectives::ClusterObjectives;
 use crate::insight::overview::Overview;
 use crate::insight::{figures, timestamp};
@@ -42,6 +43,8 @@ pub struct Evidence {
     pub core_loads: BTreeMap<i32, Vec<f64>>,
     pub objectives: ClusterObjectives,
     pub tiering: ClusterTiering,
+    pub(super) has_mirrors: bool,
+    pub(super) mirrors: Vec<MirrorStatus>,
     /// The checks that could not be made, each with the reason.
     pub unchecked: Vec<String>,
 }
@@ -69,6 +72,9 @@ impl Evidence {
                 evidence.ask_broker(cluster, *node, address);
             }
             evidence.ask_about_topics(cluster, &topics);
+            if evidence.has_mirrors {
+                evidence.ask_about_mirrors(cluster);
+            }
             Ok(evidence)
         })
     }
@@ -114,6 +120,14 @@ impl Evidence {
             self.note("hanging transactions", hanging_among(cluster, topics)).unwrap_or_default();
     }
 
+    fn ask_about_mirrors(&mut self, cluster: &mut Cluster) {
+        self.mirrors = self.note("mirrors", MirrorStatus::read_all(cluster)).unwrap_or_default();
+        for mirror in &self.mirrors {
+            let doubts = mirror.doubts().into_iter();
+            self.unchecked.extend(doubts.map(|it| format!("mirror {}: {it}", mirror.name())));
+        }
+    }
+
     /// Kafka and earlier releases have no figures to offer.
     fn ask_for_figures(
         &mut self,
@@ -124,6 +138,7 @@ impl Evidence {
             return Ok(());
         };
         self.add_certificates(node.0, &status);
+        self.has_mirrors |= status.has_mirrors;
         self.tiering.add(node.0, status.tiering);
         self.slow_directories.extend(status.slow_directories.into_iter().map(|it| (node.0, it)));
         let history = figures::ask::<NodeHistory>(cluster, node, &FigureQuery::History(1))?;

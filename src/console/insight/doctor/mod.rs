@@ -63,6 +63,7 @@ pub fn diagnose(evidence: &Evidence) -> Vec<Diagnosis> {
     let mut all: Vec<Diagnosis> = checks.iter().flat_map(|check| check(evidence)).collect();
     all.extend(evidence.tiering.obstacles());
     all.extend(evidence.tiering.findings());
+    all.extend(evidence.mirrors.iter().flat_map(|it| it.findings()));
     all.sort_by_key(|diagnosis| diagnosis.severity);
     all
 }
@@ -85,9 +86,12 @@ pub fn text(evidence: &Evidence) -> String {
     let overview = &evidence.overview;
     let gap = if text.is_empty() { "" } else { "\n" };
     let tiering = evidence.tiering.summary().map(|line| line + "\n").unwrap_or_default();
+    let mirrors =
+        evidence.mirrors.iter().map(|it| format!("mirror {}: {}\n", it.name(), it.summary()));
+    let mirrors = String::from_iter(mirrors);
     let rest = if evidence.unchecked.is_empty() { "" } else { "; the rest could not be judged" };
     format!(
-        "{text}{gap}{tiering}{} and {} in {} with {}{rest}\n",
+        "{text}{gap}{tiering}{mirrors}{} and {} in {} with {}{rest}\n",
         count(Severity::Problem),
         count(Severity::Warning),
         units::count(overview.status.nodes.len() as u64, "node"),

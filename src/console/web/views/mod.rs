@@ -4,6 +4,7 @@ mod access;
 mod groups;
 mod health;
 mod latency;
+mod mirrors;
 mod subjects;
 mod topic_groups;
 mod topics;
@@ -36,6 +37,8 @@ enum ViewPart<'a> {
     TopicGroups(&'a str),
     Groups,
     Group(&'a str),
+    Mirrors,
+    Mirror(&'a str),
     Subjects,
     Subject(&'a str),
     Objectives,
@@ -79,6 +82,8 @@ fn parts<'a>(
         }
         "groups" => vec![("groups", Groups)],
         "group" => vec![("group", Group(query.required("name")?))],
+        "mirrors" => vec![("mirrors", Mirrors)],
+        "mirror" => vec![("mirror", Mirror(query.required("name")?))],
         "schemas" => vec![("schemas", Subjects)],
         "subject" => vec![("subject", Subject(query.required("name")?))],
         "latency" => vec![
@@ -123,6 +128,8 @@ impl ViewPart<'_> {
             Self::TopicGroups(name) => topic_groups::list(cluster, name),
             Self::Groups => groups::list(cluster),
             Self::Group(id) => groups::one(cluster, id),
+            Self::Mirrors => mirrors::list(cluster),
+            Self::Mirror(name) => mirrors::one(cluster, name),
             Self::Subjects => subjects::list(&logged_in(cluster, viewer, registry)?),
             Self::Subject(name) => subjects::one(&logged_in(cluster, viewer, registry)?, name),
             Self::Objectives => latency::objectives(cluster),

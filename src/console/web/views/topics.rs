@@ -42,6 +42,7 @@ pub(super) fn list(cluster: &mut Cluster) -> Result<Document, ApiError> {
             loads().map(|it| it.size_bytes).reduce(u64::saturating_add).into(),
             rate(|it| it.records_per_second).into(),
             rate(|it| it.bytes_per_second).into(),
+            loads().any(|it| it.is_mirrored).then_some("mirrored").into(),
         ]
     });
     let columns = &[
@@ -53,6 +54,7 @@ pub(super) fn list(cluster: &mut Cluster) -> Result<Document, ApiError> {
         "size_bytes",
         "records_per_second",
         "bytes_per_second",
+        "mark",
     ];
     Ok(Document::new(json!({ "notes": nodes.gaps, "checked_at": timestamp::now().get() }))
         .with("topics", columns, rows))
@@ -96,6 +98,7 @@ pub(super) fn one(cluster: &mut Cluster, name: &str) -> Result<Document, ApiErro
         "checked_at": timestamp::now().get(),
         "state": state(&topic.partitions),
         "has_figures": !nodes.answers.is_empty(),
+        "mirror": nodes.answers.iter().find_map(|(_, it)| it.mirror.as_ref()),
         "is_internal": topic.is_internal,
         "records_per_second": records_per_second,
         "bytes_per_second": bytes_per_second,

@@ -1,0 +1,196 @@
+//! The evidence that the groups' offsets have been copied.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use super::logs::PartitionOffsets;
+use super::plan::{MirrorPlan, naming};
+use super::source::{MirrorSides, at_source};
+use crate::cli::CliError;
+use crate::client::groups::{self, ListedGroup, NamedPartition};
+use crate::client::{ClientError, Cluster};
+use crate::config::MirrorSettings;
+use crate::types::Offset;
+
+/// The source's offsets at one moment, which the target has to reach.
+#[derive(Debug)]
+pub(super) struct GroupSnapshot {
+    pub(super) taken: Instant,
+    pending: BTreeMap<String, PartitionOffsets>,
+    /// Groups with a higher offset here. They have moved first, or the source's offset has just fallen.
+    pub(super) ahead: BTreeSet<String>,
+}
+
+/// The group's offsets in the partitions of `ends`, and at most those ends.
+fn committed(
+    cluster: &mut Cluster,
+    group: &str,
+    ends: &PartitionOffsets,
+) -> Result<PartitionOffsets, ClientError> {
+    let all = groups::committed(cluster, group)?.into_iter();
+    Ok(all
+        .filter_map(|(at, offset)| ends.get(&at).map(|end| (at, offset.get().min(*end))))
+        .collect())
+}
+
+fn has_members(cluster: &mut Cluster, group: &ListedGroup) -> Result<bool, ClientError> {
+    match group.state.as_str() {
+        // Before Kafka 2.6, ListGroups has no states.
+        "" => Ok(!groups::describe(cluster, &group.id)?.is_at_rest()),
+        state => Ok(!matches!(state, "Empty" | "Dead")),
+    }
+}
+
+fn is_share(group: &ListedGroup) -> bool {
+    group.protocol_type == "share"
+}
+
+impl GroupSnapshot {
+    /// Also names the groups that cannot continue here exactly where they stop.
+    pub(super) fn take(
+        sides: &mut MirrorSides,
+        mirror: &MirrorSettings,
+        ends: &PartitionOffsets,
+        plan: &mut MirrorPlan,
+    ) -> Result<Self, CliError> {
+        let (taken, source) = (Instant::now(), &mut sides.source);
+        let (shares, others): (Vec<_>, Vec<_>) =
+            groups::list(source).map_err(at_source)?.into_iter().partition(is_share);
+        let (mut pending, mut active, mut excluded) = (BTreeMap::new(), Vec::new(), Vec::new());
+        for group in others {
+            let is_taken = mirror.takes_group(&group.id);
+            let offsets = match committed(source, &group.id, ends) {
+                Err(error) if error.is_denial() && !is_taken => continue,
+                offsets => offsets.map_err(at_source)?,
+            };
+            if !offsets.is_empty() && !is_taken {
+                excluded.push(group.id);
+            } else if !offsets.is_empty() {
+                active.extend(
+                    has_members(source, &group).map_err(at_source)?.then(|| group.id.clone()),
+                );
+                pending.insert(group.id, offsets);
+            }
+        }
+        plan.note_all("skipped share groups, which are not copied", shares.iter().map(|it| &it.id));
+        plan.note_all("skipped groups outside the mirror's --groups", excluded);
+        plan.note_all(
+            "groups that are still active at the source, whose later commits are not copied",
+            active,
+        );
+        let mut snapshot = Self { taken, pending, ahead: BTreeSet::new() };
+        snapshot.skip_groups_in_use(&mut sides.target, plan)?;
+        Ok(snapshot)
+    }
+
+    fn skip_groups_in_use(
+        &mut self,
+        target: &mut Cluster,
+        plan: &mut MirrorPlan,
+    ) -> Result<(), ClientError> {
+        let mut skipped = Vec::new();
+        for group in groups::list(target)? {
+            if (is_share(&group) || has_members(target, &group)?)
+                && self.pending.remove(&group.id).is_some()
+            {
+                skipped.push(group.id);
+            }
+        }
+        plan.note_all("skipped groups that have members here", skipped);
+        Ok(())
+    }
+
+    pub(super) fn obstacle(
+        &mut self,
+        sides: &mut MirrorSides,
+        plan: &mut MirrorPlan,
+    ) -> Result<Option<String>, CliError> {
+        self.skip_groups_in_use(&mut sides.target, plan)?;
+        for (group, wanted) in core::mem::take(&mut self.pending) {
+            let copied = groups::committed(&mut sides.target, &group)?;
+            let orders = Vec::from_iter(
+                wanted.iter().map(|(at, it)| copied.get(at).map(|it| it.get()).cmp(&Some(*it))),
+            );
+            if orders.iter().any(|it| it.is_lt()) {
+                // An offset that has fallen or expired at the source will never arrive.
+                let wanted = committed(&mut sides.source, &group, &wanted).map_err(at_source)?;
+                self.pending.insert(group, wanted);
+            } else if orders.iter().any(|it| it.is_gt()) {
+                // The group may have committed at the source since the snapshot.
+                let present = groups::committed(&mut sides.source, &group).map_err(at_source)?;
+                self.ahead.extend(
+                    wanted.keys().any(|at| copied.get(at) > present.get(at)).then_some(group),
+                );
+            }
+        }
+        Ok(naming("group offsets are not copied yet", self.pending.keys()))
+    }
+}
+
+/// A group, and the target's offsets for the partitions in which it is further at the source.
+type FurtherGroup = (ListedGroup, Vec<(NamedPartition, Option<Offset>)>);
+
+fn further_at_source(
+    sides: &mut MirrorSides,
+    mirror: &MirrorSettings,
+    ends: &PartitionOffsets,
+) -> Result<Vec<FurtherGroup>, ClientError> {
+    let mut found = Vec::new();
+    let listed = if ends.is_empty() { Vec::new() } else { groups::list(&mut sides.source)? };
+    for group in listed.into_iter().filter(|it| !is_share(it) && mirror.takes_group(&it.id)) {
+        let there = committed(&mut sides.source, &group.id, ends)?;
+        if there.is_empty() {
+            continue;
+        }
+        let here = groups::committed(&mut sides.target, &group.id)?;
+        let further =
+            there.iter().filter(|(at, it)| here.get(*at).is_none_or(|here| here.get() < **it));
+        let further = Vec::from_iter(further.map(|(at, _)| (at.clone(), here.get(at).copied())));
+        found.extend((!further.is_empty()).then_some((group, further)));
+    }
+    Ok(found)
+}
+
+/// After a switch, names the groups whose last commits are missing. They need not have members.
+pub(super) fn note_late_commits(
+    sides: &mut MirrorSides,
+    mirror: &MirrorSettings,
+    ends: &PartitionOffsets,
+    plan: &mut MirrorPlan,
+) {
+    match further_at_source(sides, mirror, ends) {
+        Ok(found) => plan.note_all(
+            "warning: groups that are further at the source, and will read records again",
+            found.iter().map(|it| &it.0.id),
+        ),
+        Err(error) => plan.note(format!("warning: late commits are unknown: {}", error.cause())),
+    }
+}
+
+/// A mirror lowers only the offsets that it has seen fall, so the old source would keep its own
+/// for a group that was rewound since the switch.
+pub(super) fn lower_at_source(
+    sides: &mut MirrorSides,
+    mirror: &MirrorSettings,
+    ends: &PartitionOffsets,
+    plan: &mut MirrorPlan,
+) -> Result<(), ClientError> {
+    let mut kept = Vec::new();
+    for (group, further) in further_at_source(sides, mirror, ends)? {
+        let offsets =
+            BTreeMap::from_iter(further.into_iter().filter_map(|(at, it)| Some((at, it?))));
+        match (!offsets.is_empty())
+            .then(|| groups::commit(&mut sides.source, &group.id, None, &offsets))
+        {
+            Some(Err(error)) if error.is_denial() || has_members(&mut sides.source, &group)? => {
+                kept.push(group.id)
+            }
+            result => result.unwrap_or(Ok(()))?,
+        }
+    }
+    plan.note_all(
+        "warning: reset the higher offsets that these groups keep at the old source",
+        kept,
+    );
+    Ok(())
+}

@@ -1,0 +1,189 @@
+//! Compares the state that brokers copy in rounds: topics, settings, ACLs and group offsets.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::super::MirrorScope;
+use super::super::logs::{LogBound, bounds, label, partitions_of, topics_by_name};
+use super::super::mirrored::{self, is_following};
+use crate::acl::{Acl, AclPattern, AclResource};
+use crate::cli::CliError;
+use crate::client::configs::{self, Resource};
+use crate::client::groups::{self, NamedPartition};
+use crate::client::{ClientError, Cluster, acls};
+use crate::config::{MirrorSettings, MirrorState};
+use crate::insight::mirrors::MirrorStatus;
+use crate::mirror::catalog::{CopiedSettings, SourceSetting, is_copyable_topic, mirrored_acls};
+use crate::protocol::ErrorCode;
+
+pub(super) fn topic_differences(
+    [source, target]: &mut [Cluster; 2],
+    scope: &MirrorScope,
+) -> Result<Vec<String>, CliError> {
+    let (originals, status) = (topics_by_name(source)?, mirrored::reread(target, scope)?);
+    let (copies, mirror) = (mirrored::names(&status, |_| true), &status.settings);
+    let present = topics_by_name(target)?;
+    let is_due = |name: &&String| {
+        (mirror.state != MirrorState::Switched || !present.contains_key(*name))
+            && scope.has(name)
+            && mirror.takes_topic(name)
+            && is_copyable_topic(name)
+    };
+    let missing = originals.keys().filter(is_due).filter(|it| !copies.contains(*it));
+    let mut found = Vec::from_iter(missing.map(|it| format!("{it}: the topic is not mirrored")));
+    for topic in &status.topics {
+        let Some(original) = originals.get(&topic.name) else { continue };
+        let (there, here) = (original.partitions.len(), topic.partitions.len());
+        found.extend(
+            (there > here)
+                .then(|| format!("{}: {there} partitions at the source, {here} here", topic.name)),
+        );
+        if is_following(topic) {
+            found.extend(setting_differences(source, target, &topic.name)?);
+        }
+    }
+    if mirror.copies_acls {
+        found.extend(acl_differences(
+            source,
+            target,
+            mirror,
+            &mirrored::names(&status, is_following),
+        )?);
+    }
+    Ok(found)
+}
+
+fn setting_differences(
+    source: &mut Cluster,
+    target: &mut Cluster,
+    topic: &str,
+) -> Result<Vec<String>, CliError> {
+    let resource = Resource::Topic(topic.to_owned());
+    let (there, here) =
+        (configs::describe(source, &resource)?, configs::describe(target, &resource)?);
+    let there = Vec::from_iter(there.iter().map(|it| SourceSetting {
+        name: &it.name,
+        value: it.value.as_deref(),
+        is_own: it.is_own(&resource),
+    }));
+    let copied = CopiedSettings::of(&there)
+        .ok_or_else(|| failure!("the source describes no settings of {topic}"))?;
+    let differences = copied.values.iter().filter_map(|(name, wanted)| {
+        let value = here
+            .iter()
+            .find(|it| it.name == *name)
+            .and_then(|it| it.value.as_deref())
+            .unwrap_or("not set");
+        (value != wanted)
+            .then(|| format!("{topic}: {name} is {wanted} at the source, {value} here"))
+    });
+    Ok(differences.collect())
+}
+
+fn acl_differences(
+    source: &mut Cluster,
+    target: &mut Cluster,
+    mirror: &MirrorSettings,
+    topics: &BTreeSet<String>,
+) -> Result<Vec<String>, ClientError> {
+    if topics.is_empty() {
+        return Ok(Vec::new());
+    }
+    let (there, here, listed) = (acls::list(source)?, acls::list(target)?, groups::list(source)?);
+    let (names, groups) = (
+        Vec::from_iter(topics.iter().map(String::as_str)),
+        Vec::from_iter(listed.iter().map(|it| it.id.as_str())),
+    );
+    let wanted =
+        BTreeSet::from_iter(mirrored_acls(&Vec::from_iter(there), mirror, &names, &groups));
+    let is_mirrored = |it: &&Acl| match it.resource {
+        _ if it.pattern != AclPattern::Literal => false,
+        AclResource::Topic => topics.contains(&it.name),
+        AclResource::Group => it.name != "*" && mirror.takes_group(&it.name),
+        _ => false,
+    };
+    let text = |it: &Acl, state| {
+        let (effect, operation, resource) =
+            (it.effect.name(), it.operation.name(), it.resource.name());
+        format!(
+            "ACL {effect} {} from {} {operation} on {resource} {}: {state}",
+            it.principal, it.host, it.name
+        )
+    };
+    let revoked = here
+        .difference(&wanted)
+        .filter(is_mirrored)
+        .map(|it| text(it, "revoked at the source, or only created here"));
+    Ok(wanted.difference(&here).map(|it| text(it, "not copied")).chain(revoked).collect())
+}
+
+/// The offsets that the groups had at the source at one moment, and that have not been found here yet.
+#[derive(Debug)]
+pub(super) struct AwaitedOffsets {
+    pub(super) groups: BTreeMap<String, Vec<(NamedPartition, i64)>>,
+    /// Groups with members here, whose offsets are not copied.
+    pub(super) skipped: Vec<String>,
+}
+
+impl AwaitedOffsets {
+    pub(super) fn read(
+        [source, target]: &mut [Cluster; 2],
+        status: &MirrorStatus,
+    ) -> Result<Self, ClientError> {
+        let (names, all) = (mirrored::names(status, is_following), topics_by_name(target)?);
+        let ends = bounds(
+            target,
+            &partitions_of(names.iter().filter_map(|it| all.get(it))),
+            LogBound::End,
+        )?;
+        let here = groups::list(target)?
+            .into_iter()
+            .filter(|it| !matches!(it.state.as_str(), "Empty" | "Dead"));
+        let in_use = BTreeSet::from_iter(here.map(|it| it.id));
+        let mut awaited = Self { groups: BTreeMap::new(), skipped: Vec::new() };
+        for group in groups::list(source)? {
+            if group.protocol_type == "share" || !status.settings.takes_group(&group.id) {
+                continue;
+            }
+            let committed = groups::committed(source, &group.id)?.into_iter();
+            let wanted = Vec::from_iter(
+                committed.filter_map(|(at, it)| ends.get(&at).map(|end| (at, it.get().min(*end)))),
+            );
+            match in_use.contains(&group.id) {
+                _ if wanted.is_empty() => {}
+                true => awaited.skipped.push(group.id),
+                false => drop(awaited.groups.insert(group.id, wanted)),
+            }
+        }
+        Ok(awaited)
+    }
+
+    /// A group may advance meanwhile, so a copy is right between the earlier and the present offset.
+    pub(super) fn differences(
+        &mut self,
+        [source, target]: &mut [Cluster; 2],
+    ) -> Result<Vec<String>, CliError> {
+        let mut found = Vec::new();
+        for (group, wanted) in self.groups.iter_mut().filter(|it| !it.1.is_empty()) {
+            let here = match groups::committed(target, group) {
+                Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
+                result => result?,
+            };
+            let there = groups::committed(source, group)?;
+            wanted.retain(|(at, earlier)| {
+                let Some(present) = there.get(at).map(|it| it.get()) else { return false };
+                let differs = !here
+                    .get(at)
+                    .is_some_and(|it| (present.min(*earlier)..=present).contains(&it.get()));
+                let copied = here.get(at).map_or("none".to_owned(), ToString::to_string);
+                found.extend(differs.then(|| {
+                    format!(
+                        "group {group}, {}: offset {present} at the source, {copied} here",
+                        label(at)
+                    )
+                }));
+                differs
+            });
+        }
+        Ok(found)
+    }
+}

@@ -1,0 +1,198 @@
+//! Reads a topic's committed records from both sides, in step.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+use std::hash::RandomState;
+
+use super::VerifyFindings;
+use super::comparison::{PartitionComparison, RecordDigest, SOURCE, TARGET};
+use crate::client::{ClientError, Cluster, Fetcher, Flow, OffsetAt, Span, TopicInfo, offsets};
+use crate::types::Offset;
+
+/// Limit on the partitions whose keys and waiting records are in memory together.
+const PARTITIONS_MAX: usize = 32;
+/// Leaves time for a read from tiered storage.
+const FETCH_WAIT: Duration = Duration::from_secs(1);
+
+/// An offset of each side, by partition.
+type OffsetPairs = BTreeMap<i32, [Offset; 2]>;
+
+pub(super) struct TopicReader<'a> {
+    pub(super) clusters: &'a mut [Cluster; 2],
+    pub(super) topics: [TopicInfo; 2],
+    pub(super) is_compacted: bool,
+    /// A switched topic has its own retention and its own producers.
+    pub(super) is_switched: bool,
+    pub(super) seed: RandomState,
+}
+
+impl TopicReader<'_> {
+    /// Asks the target first, so that a healthy copy is never ahead.
+    fn offsets(&mut self, partitions: &[i32], at: OffsetAt) -> Result<OffsetPairs, ClientError> {
+        let mut pairs = OffsetPairs::new();
+        for side in [TARGET, SOURCE] {
+            let cluster = &mut self.clusters[side];
+            let found =
+                offsets(cluster, &mut self.topics[side], partitions, at, cluster.patience())?;
+            for index in partitions {
+                let missing = || ClientError::Invalid(format!("partition {index} has no offsets"));
+                pairs.entry(*index).or_default()[side] =
+                    *found.get(index).filter(|it| it.get() >= 0).ok_or_else(missing)?;
+            }
+        }
+        Ok(pairs)
+    }
+
+    /// Fetches until a position has advanced, and returns the new positions.
+    fn fetch(
+        &mut self,
+        side: usize,
+        spans: Vec<Span>,
+        mut take: impl FnMut(i32, RecordDigest),
+    ) -> Result<Vec<Span>, ClientError> {
+        let spare = self.clusters[side].apart();
+        let (patience, timeout) = (spare.patience(), spare.timeout());
+        let cluster = core::mem::replace(&mut self.clusters[side], spare);
+        let mut fetcher =
+            Fetcher::new(cluster, vec![self.topics[side].clone()], spans.clone(), timeout);
+        while fetcher.spans().iter().all(|it| spans.contains(it)) {
+            patience.left().ok_or_else(|| {
+                ClientError::Invalid("a broker returns no records before its end".to_owned())
+            })?;
+            fetcher.poll(FETCH_WAIT, |span, record| {
+                take(span.partition, RecordDigest::of(record, &self.seed));
+                Flow::More
+            })?;
+        }
+        let reached = fetcher.spans().to_vec();
+        self.clusters[side] = fetcher.into_cluster();
+        match reached
+            .iter()
+            .all(|new| spans.iter().any(|it| (it.partition, it.end) == (new.partition, new.end)))
+        {
+            true => Ok(reached),
+            false => Err(ClientError::Invalid("a log was truncated while it was read".to_owned())),
+        }
+    }
+
+    /// Reads from `positions` to `ends`. A side waits for the other, which bounds the memory.
+    fn read(
+        &mut self,
+        (mut positions, ends): (OffsetPairs, &OffsetPairs),
+        comparisons: &mut BTreeMap<i32, PartitionComparison>,
+        take: fn(&mut PartitionComparison, usize, RecordDigest),
+    ) -> Result<(), ClientError> {
+        let is_open = |index: &i32, at: &[Offset; 2], side: usize| at[side] < ends[index][side];
+        while positions
+            .iter()
+            .any(|(index, at)| is_open(index, at, SOURCE) || is_open(index, at, TARGET))
+        {
+            for (side, other) in [(SOURCE, TARGET), (TARGET, SOURCE)] {
+                let due = positions.iter().filter(|(index, at)| {
+                    is_open(index, at, side)
+                        && (at[side] <= at[other] || !is_open(index, at, other))
+                });
+                let spans = Vec::from_iter(due.map(|(index, at)| Span {
+                    topic: 0,
+                    partition: *index,
+                    position: at[side],
+                    end: Some(ends[index][side]),
+                }));
+                if spans.is_empty() {
+                    continue;
+                }
+                for span in self.fetch(side, spans, |index, it| {
+                    take(comparisons.entry(index).or_default(), side, it)
+                })? {
+                    let at = positions.entry(span.partition).or_default();
+                    at[side] = span.position;
+                    comparisons
+                        .entry(span.partition)
+                        .or_default()
+                        .advance(at[side].min(at[other]).get());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn compare(&mut self, findings: &mut VerifyFindings) -> Result<(), ClientError> {
+        let common =
+            self.topics[TARGET].partitions.iter().take(self.topics[SOURCE].partitions.len());
+        let common = Vec::from_iter(common.map(|it| it.index));
+        common.chunks(PARTITIONS_MAX).try_for_each(|some| self.compare_some(some, findings))
+    }
+
+    fn compare_some(
+        &mut self,
+        partitions: &[i32],
+        findings: &mut VerifyFindings,
+    ) -> Result<(), ClientError> {
+        let (starts, ends) =
+            (self.offsets(partitions, OffsetAt::Start)?, self.offsets(partitions, OffsetAt::End)?);
+        let common = |all: &OffsetPairs, pick: fn(Offset, Offset) -> Offset| {
+            OffsetPairs::from_iter(
+                all.iter().map(|(index, [one, other])| (*index, [pick(*one, *other); 2])),
+            )
+        };
+        let mut comparisons = BTreeMap::from_iter(
+            partitions.iter().map(|it| (*it, PartitionComparison::new(self.is_compacted))),
+        );
+        let mut common_ends = common(&ends, Offset::min);
+        self.read(
+            (common(&starts, Offset::max), &common_ends),
+            &mut comparisons,
+            PartitionComparison::push,
+        )?;
+        common_ends.retain(|index, _| comparisons.entry(*index).or_default().close_range());
+        if !common_ends.is_empty() {
+            let later_ends = self.offsets(partitions, OffsetAt::End)?;
+            self.read(
+                (common_ends, &later_ends),
+                &mut comparisons,
+                PartitionComparison::supersede,
+            )?;
+        }
+        let later_starts = common(&self.offsets(partitions, OffsetAt::Start)?, Offset::max);
+        for (index, comparison) in comparisons {
+            let name = format!("{}-{index}", self.topics[TARGET].name);
+            (findings.partitions, findings.records) =
+                (findings.partitions + 1, findings.records + comparison.equal);
+            for (what, range) in comparison.differences(later_starts[&index][SOURCE].get()) {
+                let text = |(count, first, last)| {
+                    format!("{name}: {what}: {count}, at offsets {first} to {last}")
+                };
+                findings.differences.extend(range.map(text));
+            }
+            self.judge_bounds(&name, starts[&index], ends[&index], findings);
+        }
+        Ok(())
+    }
+
+    fn judge_bounds(
+        &self,
+        name: &str,
+        [source_start, start]: [Offset; 2],
+        [source_end, end]: [Offset; 2],
+        findings: &mut VerifyFindings,
+    ) {
+        findings.uncopied = findings
+            .uncopied
+            .saturating_add((source_end.get() - end.max(source_start).get()).max(0).unsigned_abs());
+        if self.is_switched {
+            findings.differences.extend((end < source_end).then(|| {
+                format!("{name}: the source ends at {source_end}, and the switched copy at {end}")
+            }));
+        } else if end > source_end {
+            findings
+                .differences
+                .push(format!("{name}: the copy ends at {end}, but the source at {source_end}"));
+        } else if start > source_start {
+            findings.differences.push(format!(
+                "{name}: the source starts at {source_start}, but the copy at {start}"
+            ));
+        } else if end <= source_start && source_start < source_end {
+            findings.doubts.push(format!("{name} has none of the source's records yet"));
+        }
+    }
+}

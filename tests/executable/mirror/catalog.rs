@@ -1,0 +1,66 @@
+//! Topics, partitions, settings and ACLs follow the source.
+
+use millstream_testing::node::Node;
+use millstream_testing::requests::{metadata, setting};
+use millstream_testing::waiting::eventually;
+
+use super::{await_text, create_mirror, run};
+
+const TOPIC: i8 = 2;
+
+fn await_partitions(node: &Node, topic: &str, count: usize) {
+    eventually(
+        || metadata(node.address).topics.remove(topic),
+        |it| it.is_some_and(|it| it.1 == count),
+    );
+}
+
+#[test]
+fn topics_and_effective_settings_follow_until_the_source_recreates_them() {
+    let source = Node::start_with(&["--set", "log.retention.bytes=123456789"]);
+    let target = Node::start_with(&["--set", "log.cleanup.policy=compact"]);
+    let of = |topic, name| setting(target.address, TOPIC, topic, name).0;
+    run(&source, "topics create t --partitions 1 --set flush.messages=5");
+    source.produce(&["t"], b"kept\n");
+    run(&target, "topics create own --partitions 1");
+    create_mirror(&source, &target, "");
+    await_partitions(&target, "t", 1);
+    assert_eq!([of("t", "retention.bytes"), of("t", "cleanup.policy")], ["123456789", "delete"]);
+    await_text(&target, "mirror status m", "topic t: flush.messages is not copied");
+
+    run(&source, "topics create own --partitions 2");
+    run(&source, "configs set --topic t retention.ms=777777777");
+    run(&source, "topics alter t --partitions 3 --yes");
+    await_partitions(&target, "t", 3);
+    assert_eq!(of("t", "retention.ms"), "777777777");
+    await_text(&target, "mirror status m", "topic own is not copied");
+
+    run(&source, "topics delete t --yes");
+    run(&source, "topics create t --partitions 4 --set cleanup.policy=compact");
+    run(&source, "topics create z --partitions 2");
+    await_partitions(&target, "z", 2);
+    await_text(&target, "mirror status m", "topic t keeps its settings");
+    let topics = metadata(target.address).topics;
+    assert_eq!((topics["t"].1, topics["own"].1, &*of("t", "cleanup.policy")), (3, 1, "delete"));
+}
+
+#[test]
+fn copied_acls_name_only_mirrored_topics_and_groups() {
+    let authorizer =
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let [source, target] = [(); 2]
+        .map(|()| Node::start_with(&["--set", authorizer, "--set", "super.users=User:ANONYMOUS"]));
+    run(&target, "topics create sales-own");
+    run(&source, "topics create sales-eu");
+    run(&source, "groups reset-offsets billing --topic sales-eu --to beginning --execute");
+    run(&source, "acls create --principal alice --operation read --topic * --group *");
+    run(&source, "acls create --principal bob --operation read --topic sales --prefix --deny");
+    create_mirror(&source, &target, "mirror.acls=true\n");
+    let acls = eventually(|| run(&target, "acls list"), |it| it.matches("User:").count() >= 3);
+    let count = |words: [&str; 2]| {
+        acls.lines().filter(|it| words.iter().all(|word| it.contains(word))).count()
+    };
+    let counts = [["alice", "sales-eu"], ["alice", "billing"], ["bob", "sales-eu"], ["User:", ""]]
+        .map(count);
+    assert_eq!(counts, [1, 1, 1, 3], "{acls}");
+}
