@@ -7,6 +7,8 @@
 mod bucket;
 #[path = "../fuzz/src/cluster.rs"]
 mod cluster;
+#[path = "../fuzz/src/mirror.rs"]
+mod mirror;
 #[path = "../fuzz/src/registry.rs"]
 mod registry;
 #[path = "../fuzz/src/security.rs"]
@@ -23,7 +25,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use millstream::formats::checkpoint as format;
 use millstream::metadata::RecordEncoder;
+use millstream::mirror::copy;
 use millstream::prng::Prng;
+use millstream::protocol::ApiKey;
 use millstream::record::{BatchBuilder, BatchOptions, Codec, Compression, NewRecord, compress};
 use millstream::tier::{
     BackedUpOffsets, ClusterBackup, Manifest, Page, PageName, PagedSegments, RemoteSegment,
@@ -164,6 +168,21 @@ fn records_of_the_metadata_log() {
     seeds.extend(partitions.map(|(id, it)| encoder.partition_change(id, &Default::default(), it)));
     seeds.extend(image.brokers.values().map(|it| encoder.broker_change(&Default::default(), it)));
     run("metadata_records", seeds, |data| cluster::metadata_record(&before, data));
+}
+
+#[test]
+fn responses_of_a_source() {
+    let seeds = mirror::responses(&[]);
+    let apis = [ApiKey::Fetch, ApiKey::Metadata, ApiKey::DescribeConfigs, ApiKey::OffsetFetch];
+    for api in apis {
+        assert!(seeds.iter().any(|it| i16::from(it[0]) == api.key()), "the mirror sends no {api}");
+    }
+    run_share("source_responses", 200, seeds, |data| drop(mirror::responses(data)));
+}
+
+#[test]
+fn decisions_of_a_copy() {
+    run_share("copy_decisions", 20, copy::rehearsal_seeds(), copy::rehearse);
 }
 
 #[test]

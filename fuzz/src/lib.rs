@@ -3,6 +3,7 @@
 
 pub mod bucket;
 pub mod cluster;
+pub mod mirror;
 pub mod registry;
 pub mod security;
 pub mod storage;

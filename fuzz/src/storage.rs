@@ -211,6 +211,7 @@ fn restart(id: TopicPartition, source: PartitionSource, now: Now) -> bool {
         PartitionSettings {
             tiering: Default::default(),
             copy_lag: None,
+            copy: Default::default(),
             log: LOG_SETTINGS,
             durability: Durability::Disk,
             cleanup: CLEANUP,

@@ -14,7 +14,7 @@ use crate::types::{Instant, ShardId};
 /// balance.
 pub(super) fn config(plan: Plan) -> Option<BalanceConfig> {
     let mut prng = Prng::new(plan.seed ^ 0xba1a);
-    let pace = if plan.kind() == RunKind::Cluster { CLUSTER_PACE } else { 1 };
+    let pace = if plan.kind() >= RunKind::Cluster { CLUSTER_PACE } else { 1 };
     let interval = Duration::from_millis(pace << prng.below(2));
     let config = BalanceConfig {
         interval,
@@ -37,18 +37,20 @@ struct SimThread {
 pub(super) struct SimLoads {
     prng: Prng,
     threads: Vec<SimThread>,
+    /// If set, all shards are idle and no transfer is forced.
+    pub(super) is_calm: bool,
 }
 
 impl SimLoads {
     pub(super) fn new(seed: u64, shards: usize) -> Self {
-        Self { prng: Prng::new(seed), threads: vec![SimThread::default(); shards] }
+        Self { prng: Prng::new(seed), threads: vec![SimThread::default(); shards], is_calm: false }
     }
 
     /// Returns fake CPU times for `shard`. On the first shard, sometimes also forces partitions to
     /// move from one or two random shards to another.
     pub(super) fn measure(&mut self, now: Instant, shard: &mut Shard) -> ThreadTimes {
         let shards = self.threads.len() as u64;
-        if shard.id() == ShardId::FIRST && self.prng.percent(25) {
+        if shard.id() == ShardId::FIRST && self.prng.percent(25) && !self.is_calm {
             let source = self.prng.below(shards);
             let target = (source + 1 + self.prng.below(shards - 1)) % shards;
             let [source, target] = [source, target].map(|it| ShardId::new(it as u16));
@@ -61,7 +63,7 @@ impl SimLoads {
         let thread = &mut self.threads[shard.id().index()];
         thread.is_hot ^= self.prng.percent(if thread.is_hot { 25 } else { 8 });
         let nanos = now.since(std::mem::replace(&mut thread.measured_at, now)).as_nanos() as u64;
-        thread.cpu_nanos += if thread.is_hot { nanos } else { nanos / 10 };
+        thread.cpu_nanos += if thread.is_hot && !self.is_calm { nanos } else { nanos / 10 };
         ThreadTimes { running_nanos: thread.cpu_nanos, runnable_nanos: 0 }
     }
 }

@@ -204,7 +204,7 @@ pub(super) struct SimBroker {
     pub(super) homes: BTreeMap<u64, u16>,
     /// `None` keeps each shard at its shares.
     pools: Option<PoolLedger>,
-    loads: SimLoads,
+    pub(super) loads: SimLoads,
     effects: Vec<Effect>,
     flushes: Vec<ConnectionId>,
 }

@@ -9,6 +9,7 @@ mod client;
 mod cluster;
 mod disks;
 mod faults;
+mod mirrors;
 mod model;
 mod plan;
 mod report;
@@ -29,10 +30,11 @@ use millstream_wire::{prng, protocol, types};
 
 pub use crate::io::simulated::{DiskCounts, DiskFaults, SimDisk};
 pub use cluster::{
-    CensusRows, ClusterCounts, ClusterFault, ClusterFaultKind, Narrator, cluster_faults,
-    run_cluster, take_census,
+    CensusRows, ClusterCounts, ClusterFault, ClusterFaultKind, MirrorFault, MirrorFaultKind,
+    Narrator, cluster_faults, mirror_faults, run_cluster, run_mirrored, take_census,
 };
 pub use faults::{Fault, Planned};
+pub use mirrors::MirrorCounts;
 pub use plan::{Feature, Plan, RunKind};
 pub use report::{Phase, RunReport, Violation};
 pub use security::SecurityCounts;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::mirrors::SiteModel;
 use super::report::Violation;
 use super::security::AccessHistory;
 use super::shares::ShareModel;
@@ -174,6 +175,8 @@ pub(super) struct Model {
     pub(super) shares: ShareModel,
     /// `None` in single-node runs.
     pub(super) cluster: Option<ClusterModel>,
+    /// Empty unless the run has mirrors.
+    pub(super) site: SiteModel,
     /// `None` unless the run is secured.
     pub(super) access: Option<AccessHistory>,
     pub(super) cleanup: Cleanup,

@@ -4,7 +4,7 @@
 use core::fmt;
 
 use self::Feature::*;
-use self::RunKind::{Cluster, Replicated, Single};
+use self::RunKind::{Cluster, Mirrored, Replicated, Single};
 use crate::prng::Prng;
 use crate::record::crc32c;
 use crate::size::RunSize;
@@ -17,15 +17,17 @@ pub enum RunKind {
     /// One broker, for which the simulator plays the other replicas.
     Replicated,
     Cluster,
+    /// Two or three clusters, each of which mirrors the one before it.
+    Mirrored,
 }
 
 impl RunKind {
-    pub const ALL: [Self; 3] = [Single, Replicated, Cluster];
-    /// The length of each kind's range of seeds. All seeds after the last range are clusters too.
+    pub const ALL: [Self; 4] = [Single, Replicated, Cluster, Mirrored];
+    /// The number of seeds of each kind with one broker. The other kinds have longer ranges.
     pub const SEEDS: u64 = 1_000_000;
 
     pub fn first_seed(self) -> u64 {
-        self as u64 * Self::SEEDS + 1
+        [0, 1, 2, 2000][self as usize] * Self::SEEDS + 1
     }
 
     /// The pairs of features that a run of this kind can have.
@@ -44,64 +46,73 @@ macro_rules! features {
             $($(#[$doc])* $feature,)*
         }
 
-        const FEATURES: &[(Feature, &str, [u64; 3])] = &[$(($feature, $name, $percents)),*];
+        const FEATURES: &[(Feature, &str, [u64; 4])] = &[$(($feature, $name, $percents)),*];
     };
 }
 
 // The name, and the chance in percent for each `RunKind` before exclusions. A world in which the
 // feature does not exist has 0.
 features! {
-    Transactions "transactions" [35, 35, 35],
+    Transactions "transactions" [35, 35, 35, 50],
     /// Members of consumer groups.
-    Groups "groups" [40, 40, 40],
-    ShareGroups "share-groups" [20, 20, 25],
+    Groups "groups" [40, 40, 40, 20],
+    ShareGroups "share-groups" [20, 20, 25, 0],
     /// An authorizer and secured listeners.
-    Security "security" [15, 15, 20],
+    Security "security" [15, 15, 20, 0],
     /// `ack.durability=memory`.
-    MemoryAcks "memory-acks" [10, 10, 25],
-    Retention "retention" [20, 20, 20],
+    MemoryAcks "memory-acks" [10, 10, 25, 0],
+    Retention "retention" [20, 20, 20, 15],
     /// A client sends DeleteRecords.
-    Deletion "deletion" [30, 30, 30],
-    Compaction "compaction" [45, 45, 40],
-    TombstoneExpiry "tombstone-expiry" [40, 40, 40],
+    Deletion "deletion" [30, 30, 30, 40],
+    Compaction "compaction" [45, 45, 40, 40],
+    TombstoneExpiry "tombstone-expiry" [40, 40, 40, 35],
     /// Partitions forget idle producers quickly.
-    ProducerExpiry "producer-expiry" [20, 20, 0],
+    ProducerExpiry "producer-expiry" [20, 20, 0, 0],
     /// The topics have a `compression.type`.
-    Recompression "recompression" [20, 20, 20],
-    SeveralDisks "several-disks" [40, 40, 25],
-    CopyOnWrite "copy-on-write" [20, 20, 0],
+    Recompression "recompression" [20, 20, 20, 0],
+    SeveralDisks "several-disks" [40, 40, 25, 20],
+    CopyOnWrite "copy-on-write" [20, 20, 0, 0],
     /// The wall clock jumps by a month after each start. Clusters have a fault for clocks instead.
-    ClockJumps "clock-jumps" [20, 20, 0],
+    ClockJumps "clock-jumps" [20, 20, 0, 0],
     /// Partitions and connections change shards. Simulated replicas would not follow them.
-    Transfers "transfers" [50, 0, 50],
-    UncleanElections "unclean-elections" [0, 0, 20],
-    VoterChanges "voter-changes" [0, 0, 30],
+    Transfers "transfers" [50, 0, 50, 50],
+    UncleanElections "unclean-elections" [0, 0, 20, 40],
+    VoterChanges "voter-changes" [0, 0, 30, 0],
     /// A node begins as a standalone broker.
-    Growth "growth" [0, 0, 15],
+    Growth "growth" [0, 0, 15, 0],
     /// Stalling disks, corrupt sectors and frequent scrubbing.
-    WornDisks "worn-disks" [0, 0, 35],
+    WornDisks "worn-disks" [0, 0, 35, 0],
     /// A disk stays slow or hung until its replicas have given way.
-    SlowReplicas "slow-replicas" [0, 0, 15],
-    Racks "racks" [0, 0, 20],
+    SlowReplicas "slow-replicas" [0, 0, 15, 0],
+    Racks "racks" [0, 0, 20, 0],
     /// `replica.balancing=bytes`.
-    ReplicaBalancing "replica-balancing" [0, 0, 15],
-    Tiering "tiering" [0, 0, 30],
+    ReplicaBalancing "replica-balancing" [0, 0, 15, 0],
+    Tiering "tiering" [0, 0, 30, 20],
     /// The name server fails or misleads, and nodes change their addresses.
-    NameTroubles "name-troubles" [0, 0, 35],
+    NameTroubles "name-troubles" [0, 0, 35, 0],
     /// Earlier versions of manifests are put back.
-    OldManifests "old-manifests" [0, 0, 35],
+    OldManifests "old-manifests" [0, 0, 35, 0],
     /// A cluster starts from a backup of all disks that is behind the bucket.
-    OldDisks "old-disks" [0, 0, 30],
+    OldDisks "old-disks" [0, 0, 30, 0],
     /// A fresh copy of the cluster, or an empty cluster with its id, uses the same prefix.
-    SecondCluster "second-cluster" [0, 0, 45],
+    SecondCluster "second-cluster" [0, 0, 45, 0],
     /// One of several disks hangs or is very slow, under load.
-    HungDisk "hung-disk" [40, 0, 0],
+    HungDisk "hung-disk" [40, 0, 0, 0],
     /// Each start cuts the earlier write-ahead logs, as it does on a full disk.
-    TightStarts "tight-starts" [20, 20, 15],
+    TightStarts "tight-starts" [20, 20, 15, 0],
     /// Busy shards borrow memory and log space from the others.
-    Borrowing "borrowing" [70, 70, 70],
+    Borrowing "borrowing" [70, 70, 70, 50],
     /// A follower's shards share one or two connections to each leader.
-    SharedConnections "shared-connections" [0, 0, 60],
+    SharedConnections "shared-connections" [0, 0, 60, 0],
+    /// A third cluster mirrors the target.
+    Chain "chain" [0, 0, 0, 25],
+    StandaloneTarget "standalone-target" [0, 0, 0, 25],
+    /// Mirrored topics are switched while faults hit.
+    Failover "failover" [0, 0, 0, 60],
+    /// The mirror also takes the topic that the source keeps deleting and creating.
+    RecreatedSource "recreated-source" [0, 0, 0, 35],
+    /// An empty cluster takes the addresses of the source.
+    WipedSource "wiped-source" [0, 0, 0, 15],
 }
 
 /// Features that no run of `kinds` has all together, except a run that also has `unless`.
@@ -126,6 +137,8 @@ impl Exclusion {
     }
 }
 
+const NEEDS_WHOLE_LOGS: &str = "the model compares whole logs to find a divergence";
+
 const EXCLUSIONS: &[Exclusion] = &[
     never(&[TombstoneExpiry], "only compaction removes tombstones").unless(Compaction),
     never(&[ProducerExpiry], "the retries of a forgotten plain producer are duplicates")
@@ -149,6 +162,9 @@ const EXCLUSIONS: &[Exclusion] = &[
     never(&[UncleanElections, ShareGroups], "a group's state would outlive lost records"),
     never(&[UncleanElections, Deletion], "the deleting client would name lost offsets"),
     never(&[UncleanElections, MemoryAcks], "the model has one cause for lost records"),
+    never(&[UncleanElections, Compaction], NEEDS_WHOLE_LOGS).only_in(&[Mirrored]),
+    never(&[UncleanElections, Retention], NEEDS_WHOLE_LOGS).only_in(&[Mirrored]),
+    never(&[UncleanElections, Tiering], NEEDS_WHOLE_LOGS).only_in(&[Mirrored]),
     never(&[HungDisk], "another disk must be healthy").unless(SeveralDisks),
     never(&[HungDisk, MemoryAcks, Transactions], "the power cuts of such a run lose plain records"),
 ];
@@ -236,7 +252,7 @@ impl Plan {
     /// Says why the run cannot have the size.
     pub fn sized(self, size: Option<RunSize>) -> Result<Self, String> {
         match size.map(|it| it.brokers) {
-            Some(2..) if self.kind() != Cluster => {
+            Some(2..) if self.kind() < Cluster => {
                 Err(format!("only seeds from {} on have several brokers", Cluster.first_seed()))
             }
             Some(brokers) if brokers < 3 && self.has(ReplicaBalancing) => {
@@ -272,6 +288,20 @@ impl Plan {
         let mut prng = Prng::new(self.seed ^ salt);
         skip_number(&mut prng);
         prng
+    }
+
+    /// The plan for one cluster of a mirrored run. A target has no cleanup policy of its own, so it
+    /// depends on the copied settings.
+    pub(crate) fn of_site(self, site: usize) -> Self {
+        let seed = self.seed + ((site as u64) << 48);
+        let is_kept = |feature: &Feature| match feature {
+            StandaloneTarget => site == 1,
+            SeveralDisks | Transfers | Borrowing => true,
+            Tiering => feature.generator(!seed).percent(70),
+            _ => site == 0,
+        };
+        let kept = Feature::all().filter(|it| self.has(*it)).filter(is_kept);
+        kept.fold(Self { seed, features: 0, ..self }, Self::with)
     }
 
     fn with(self, feature: Feature) -> Self {

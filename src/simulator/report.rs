@@ -4,6 +4,7 @@ use core::fmt;
 
 use super::cluster::ClusterCounts;
 use super::faults::Fault;
+use super::mirrors::MirrorCounts;
 use super::model::Model;
 use super::security::SecurityCounts;
 use super::shares::ShareCounts;
@@ -74,6 +75,7 @@ pub struct RunReport {
     pub cluster: ClusterCounts,
     pub security: SecurityCounts,
     pub shares: ShareCounts,
+    pub mirrors: MirrorCounts,
     pub events: u64,
     pub happened: [[u64; PHASES.len()]; Fault::KINDS.len()],
     pub disk: DiskCounts,
@@ -151,6 +153,7 @@ impl RunReport {
         counters.extend(self.cluster.named());
         counters.extend(self.security.named());
         counters.extend(self.shares.named());
+        counters.extend(self.mirrors.named());
         counters
     }
 }

@@ -62,6 +62,9 @@ impl Case {
         let all = if self.plan.kind() == RunKind::Cluster {
             let faults = sim::cluster_faults(self.plan).into_iter();
             faults.map(|it| format!("{:?} after {} ms", it.kind, it.after_millis)).collect()
+        } else if self.plan.kind() == RunKind::Mirrored {
+            let faults = sim::mirror_faults(self.plan).into_iter();
+            faults.map(|it| format!("{:?} after {} ms", it.kind, it.after_millis)).collect()
         } else {
             let faults = sim::config_of(self.plan, FAULTS).faults.into_iter();
             faults.map(|it| format!("{:?} after {} us", it.fault, it.after / 1000)).collect()
@@ -76,6 +79,9 @@ impl Case {
         let result = if self.plan.kind() == RunKind::Cluster {
             let faults = self.kept(sim::cluster_faults(self.plan)).map(|(_, fault)| fault);
             sim::run_cluster(self.plan, faults.collect(), narrator)
+        } else if self.plan.kind() == RunKind::Mirrored {
+            let faults = self.kept(sim::mirror_faults(self.plan)).map(|(_, fault)| fault);
+            sim::run_mirrored(self.plan, faults.collect(), narrator)
         } else {
             let mut config = sim::config_of(self.plan, FAULTS);
             config.faults = self.kept(config.faults).map(|(_, fault)| fault).collect();

@@ -82,6 +82,21 @@ fn tier_catchers(bug: Bug) -> &'static [&'static str] {
     }
 }
 
+/// Like [`catchers`], for bugs that need a mirror.
+pub(crate) fn mirror_catchers(bug: Bug) -> &'static [&'static str] {
+    match bug {
+        Bug::MirrorKeepsProducers | Bug::MirrorResetNotReplayed => &["new_producers"],
+        Bug::MirrorLeavesTransactionsOpen
+        | Bug::MirrorReportsResetEarly
+        | Bug::MirrorSwitchesAtFirstReset => &["switched"],
+        Bug::MirrorKeepsSourceEpoch | Bug::MirrorSkipsGap => &["faithful"],
+        Bug::MirrorTakesWrites => &["read_only"],
+        Bug::MirrorSkipsChecks => &["faithful", "stops"],
+        Bug::MirrorOffsetBeyondEnd => &["copied_offsets"],
+        _ => &[],
+    }
+}
+
 /// Like [`catchers`], for bugs that only secured runs can trigger.
 pub(crate) fn security_catchers(bug: Bug) -> &'static [&'static str] {
     match bug {
@@ -204,6 +219,7 @@ fn feature_catchers(bug: Bug) -> &'static [&'static str] {
         _ if !group_catchers(bug).is_empty() => group_catchers(bug),
         _ if !replication_catchers(bug).is_empty() => replication_catchers(bug),
         _ if !cluster_catchers(bug).is_empty() => cluster_catchers(bug),
+        _ if !mirror_catchers(bug).is_empty() => mirror_catchers(bug),
         _ => transaction_catchers(bug),
     }
 }

@@ -11,8 +11,12 @@ use crate::sizes;
 use crate::workers::Worker;
 
 /// The number of each kind's first seeds that always run.
-const SEEDS: [(RunKind, usize); 3] =
-    [(RunKind::Cluster, 100), (RunKind::Replicated, 100), (RunKind::Single, 350)];
+const SEEDS: [(RunKind, usize); 4] = [
+    (RunKind::Mirrored, 20),
+    (RunKind::Cluster, 100),
+    (RunKind::Replicated, 100),
+    (RunKind::Single, 350),
+];
 /// Seeds up to this number run too, if they add a pair of features.
 const SEEDS_FOR_PAIRS: usize = 1000;
 const CUTS_MIN: u64 = 5_000;

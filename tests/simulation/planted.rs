@@ -10,7 +10,9 @@ use millstream_base::planted::Bug;
 use millstream_sim::Plan;
 
 use crate::case::{Case, kept_lines, kept_plan};
-use crate::catchers::{catchers, cluster_catchers, security_catchers, share_catchers};
+use crate::catchers::{
+    catchers, cluster_catchers, mirror_catchers, security_catchers, share_catchers,
+};
 use crate::workers::{Worker, parallel};
 
 /// Number of seeds, from the kept one on, within which a bug must be caught.
@@ -62,6 +64,7 @@ fn selected(name: &str) -> Result<Vec<Bug>, String> {
         "all" => return Ok(Bug::ALL.to_vec()),
         "ci" => return Ok(OF_CI.to_vec()),
         "cluster" => cluster_catchers,
+        "mirror" => mirror_catchers,
         "security" => security_catchers,
         "share" => share_catchers,
         _ => return name.split(',').map(named).collect(),

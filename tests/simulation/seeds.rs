@@ -80,9 +80,10 @@ pub(crate) fn run(plans: impl Iterator<Item = Plan> + Send, shrinks: bool) -> To
 /// Seeds of all kinds, half of them clusters, from a position within the range of each kind.
 pub(crate) fn mixed(position: u64) -> impl Iterator<Item = u64> {
     (position..position + RunKind::SEEDS).flat_map(|position| {
-        let [single, replicated, cluster] = RunKind::ALL.map(RunKind::first_seed);
+        let [single, replicated, cluster, mirrored] = RunKind::ALL.map(RunKind::first_seed);
         let small = if position.is_multiple_of(3) { replicated } else { single };
-        [small + position % RunKind::SEEDS, cluster + position]
+        let large = if position.is_multiple_of(5) { mirrored } else { cluster };
+        [small + position % RunKind::SEEDS, large + position]
     })
 }
 

@@ -51,6 +51,8 @@ const REFUSALS: [ErrorCode; 6] = [
 pub(crate) struct OperatorRules {
     pub(crate) brokers: Vec<i32>,
     pub(crate) replicas_min: usize,
+    /// If set, the operator neither creates nor deletes a topic.
+    pub(crate) keeps_topics: bool,
     /// The voters that may be removed.
     pub(crate) voters: BTreeMap<i32, Endpoint>,
 }
@@ -194,7 +196,7 @@ impl Script for Operator {
             _ if !self.voters.is_empty() => self.change_voters(view, round, !is_healing),
             _ if is_healing && !self.removed.is_empty() => self.describe_quorum(round),
             _ if is_healing => {}
-            0..2 => self.create_or_delete(view, round, &image),
+            0..2 if !self.rules.keeps_topics => self.create_or_delete(view, round, &image),
             2..4 => self
                 .send(round, &ElectLeadersRequest { topic_partitions: None, ..Default::default() }),
             4..7 if self.rules.voters.len() > 1 => self.describe_quorum(round),

@@ -86,11 +86,12 @@ impl RoutedClient {
     }
 }
 
-fn operator(layout: &ClusterLayout) -> Client {
+pub(super) fn operator(layout: &ClusterLayout) -> Client {
     let voters = layout.controllers().filter(|_| layout.changes_voters);
     Client::scripted(Operator::new(OperatorRules {
         brokers: layout.brokers().map(|node| node_id(node).get()).collect(),
         replicas_min: layout.replicas_min,
+        keeps_topics: layout.site > Some(0),
         voters: voters.map(|it| (node_id(it).get(), endpoint(it, CONTROLLER_PORT))).collect(),
     }))
 }
@@ -178,7 +179,7 @@ impl ClusterWorld<'_> {
         self.add_client(Client::Producer(Box::new(producer)));
     }
 
-    fn add_client(&mut self, client: Client) {
+    pub(super) fn add_client(&mut self, client: Client) {
         self.clients.push(RoutedClient {
             client,
             is_connected: false,

@@ -228,7 +228,7 @@ impl ClusterWorld<'_> {
         }
     }
 
-    fn check_caught_up(&self, image: &Image) -> Result<(), String> {
+    pub(super) fn check_caught_up(&self, image: &Image) -> Result<(), String> {
         for index in self.layout.brokers() {
             let (node, own) = (&self.nodes[index], node_id(index));
             let mut shards = node.shards();
@@ -244,7 +244,7 @@ impl ClusterWorld<'_> {
 
     /// Reads all replicas directly from their nodes' stores. Call only at the end of a run: the
     /// shards do not see these reads, and cannot keep running afterwards.
-    fn read_replicas(&mut self, image: &Image) -> Result<ReplicaLogs, String> {
+    pub(super) fn read_replicas(&mut self, image: &Image) -> Result<ReplicaLogs, String> {
         let mut logs = ReplicaLogs::new();
         for (id, state) in partitions_in(image) {
             for replica in &state.replicas {

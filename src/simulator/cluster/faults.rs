@@ -127,7 +127,7 @@ pub struct ClusterFault {
     pub after_millis: u64,
     pub lasts_millis: u64,
     /// Seeds the choice of the node and other details, independently of the run's other faults.
-    seed: u16,
+    pub(super) seed: u16,
 }
 
 impl ClusterFault {
@@ -202,6 +202,10 @@ pub fn cluster_faults(plan: Plan) -> Vec<ClusterFault> {
 
 impl ClusterWorld<'_> {
     pub(super) fn plan_next_fault(&mut self) {
+        // A mirrored run has one list of faults for all its clusters.
+        if self.layout.site.is_some() {
+            return;
+        }
         let millis = self.planned.front().map_or(500, |fault| fault.after_millis);
         self.fault_due_at = self.now + (millis + AIM_MILLIS_MAX) * MILLISECOND;
         self.after(millis * MILLISECOND, ClusterEvent::Fault);

@@ -8,7 +8,7 @@ use crate::check::balanced;
 use crate::client::SESSION_MILLIS;
 use crate::config::{BrokerSettings, Endpoint};
 use crate::model::{CLUSTER_PACE, Cleanup};
-use crate::plan::{Feature, Plan, skip_number};
+use crate::plan::{Feature, Plan, RunKind, skip_number};
 use crate::prng::Prng;
 use crate::request::Identity;
 use crate::security::{self, SASL_LISTENER, SASL_PORT};
@@ -30,9 +30,13 @@ const SHAPES: [&str; 12] =
     ["x", "xx", "xxx", "xxx", "xxx", "xxx", "xbb", "cbb", "cbbb", "xxxb", "ccxbb", "xxxxx"];
 /// The clusters of runs with `replica.balancing`, which need more brokers than replicas.
 const BALANCED_SHAPES: [&str; 4] = ["xxx", "cbbb", "xxxb", "xxxxx"];
+/// The clusters of mirrored runs.
+const SITE_SHAPES: [&str; 5] = ["x", "xx", "cbb", "xxx", "xxx"];
 
 #[derive(Clone, Debug)]
 pub(super) struct ClusterLayout {
+    /// The cluster's place in a chain of mirrors.
+    pub(super) site: Option<usize>,
     roles: String,
     pub(super) size: Option<RunSize>,
     /// The node that begins as a standalone broker and later joins the cluster, if any.
@@ -74,13 +78,20 @@ pub(super) struct ClusterLayout {
 
 /// A cluster's roles, and its replication factor.
 fn choose_shape(plan: Plan, prng: &mut Prng) -> (String, usize) {
+    if plan.has(Feature::StandaloneTarget) {
+        return ("x".to_owned(), 1);
+    }
     if let Some(size) = plan.size {
         let roles = (0..size.brokers).map(|node| if node < 3 { 'x' } else { 'b' });
         let spare = u16::from(plan.has(Feature::ReplicaBalancing));
         return (roles.collect(), (size.brokers - spare).min(3).into());
     }
-    let shapes: &[&str] =
-        if plan.has(Feature::ReplicaBalancing) { &BALANCED_SHAPES } else { &SHAPES };
+    let shapes: &[&str] = match plan.kind() {
+        RunKind::Mirrored if plan.has(Feature::UncleanElections) => &["cbb", "xxx"],
+        RunKind::Mirrored => &SITE_SHAPES,
+        _ if plan.has(Feature::ReplicaBalancing) => &BALANCED_SHAPES,
+        _ => &SHAPES,
+    };
     let roles = shapes[prng.below(shapes.len() as u64) as usize];
     let brokers =
         roles.matches(['x', 'b']).count() - usize::from(plan.has(Feature::ReplicaBalancing));
@@ -120,6 +131,17 @@ pub(super) fn node_named(host: &str) -> Option<usize> {
     node_index(NodeId::new(host.strip_prefix("node")?.parse().ok()?))
 }
 
+/// The name under which other clusters reach a node.
+pub(super) fn public_host(site: usize, node: usize) -> String {
+    format!("node{}.site{site}", node_id(node))
+}
+
+/// The inverse of [`public_host`].
+pub(super) fn public_node_named(host: &str) -> Option<(usize, usize)> {
+    let (node, site) = host.split_once(".site")?;
+    Some((site.parse().ok()?, node_named(node)?))
+}
+
 pub(super) fn listener_name(port: u16) -> &'static str {
     match port {
         CONTROLLER_PORT => "CONTROLLER",
@@ -153,6 +175,7 @@ impl ClusterLayout {
         skip_number(&mut prng);
         let mut of_names = Prng::new(plan.seed ^ 0x9a3e);
         let mut layout = Self {
+            site: None,
             size: plan.size,
             grows_from: combined.filter(|_| plan.has(Feature::Growth)),
             replicas_min,
@@ -242,6 +265,20 @@ impl ClusterLayout {
         settings
     }
 
+    /// Makes the cluster a part of a mirrored run.
+    pub(super) fn place_at(&mut self, site: usize) {
+        self.site = Some(site);
+        if self.elects_uncleanly {
+            // A leader must be able to commit records that no other replica has.
+            self.min_in_sync = 1;
+            self.cluster_settings.push("min.insync.replicas=1".to_owned());
+        }
+        if self.cleanup == Cleanup::CompactionAndExpiry {
+            // Only a mirror that a fault has held up lags for this long.
+            self.common_settings.push("log.cleaner.delete.retention.ms=1500".to_owned());
+        }
+    }
+
     /// Drops the short timeouts and small limits of the quorum and of replication.
     pub(super) fn use_defaults(&mut self) {
         let units = [".ms=", ".seconds=", ".bytes"];
@@ -279,7 +316,9 @@ impl ClusterLayout {
         let rack = self.has_racks.then(|| format!("rack{}", node % 2));
         let mut identity = Identity { node: node_id(node), rack, ..Identity::default() };
         if self.is_broker(node) {
-            identity.endpoints.push(endpoint(node, CLIENT_PORT));
+            let own = endpoint(node, CLIENT_PORT);
+            let host = self.site.map_or(own.host, |site| public_host(site, node));
+            identity.endpoints.push(Endpoint { host, ..own });
             if self.has_broker_listener && !is_standalone {
                 identity.endpoints.push(endpoint(node, BROKER_PORT));
             }

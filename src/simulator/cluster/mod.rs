@@ -11,6 +11,7 @@ mod network;
 mod nodes;
 mod old_manifests;
 mod routes;
+mod sites;
 mod slow_disks;
 mod story;
 mod strangers;
@@ -47,6 +48,7 @@ use crate::tier::BucketDone;
 
 pub use self::census::{CensusRows, take_census};
 pub use self::faults::{ClusterFault, ClusterFaultKind, cluster_faults};
+pub use self::sites::{MirrorFault, MirrorFaultKind, mirror_faults, run_mirrored};
 pub use self::story::{ClusterCounts, Narrator};
 
 /// Event limit that detects livelock; more than any terminating run needs.

@@ -6,7 +6,8 @@
 use core::net::{IpAddr, SocketAddr};
 use std::collections::BTreeSet;
 
-use super::layout::{ClusterLayout, SHARED_NAME, node_named};
+use super::layout::{ClusterLayout, SHARED_NAME, node_named, public_node_named};
+use super::sites::public_address;
 use super::{MILLISECOND, ShardPlace};
 use crate::peers::NameLookup;
 use crate::plan::{Feature, Plan};
@@ -102,7 +103,11 @@ impl SimNames {
         host: String,
     ) -> Result<NameLookup, String> {
         self.pending.remove(&(place.node, place.process, host.clone()));
-        let nodes: Vec<usize> = match node_named(&host) {
+        let public = public_node_named(&host);
+        if let Some((site, node)) = public.filter(|(site, _)| Some(*site) != layout.site) {
+            return Ok(NameLookup { host, result: Ok(vec![public_address(site, node)]) });
+        }
+        let nodes: Vec<usize> = match node_named(&host).or(public.map(|(_, node)| node)) {
             Some(node) => vec![node],
             None if host == SHARED_NAME => layout.controllers().collect(),
             None => return Err(format!("{place} looks up {host}, which no node has")),

@@ -8,6 +8,7 @@ use std::collections::{BTreeSet, VecDeque};
 use super::layout::{CONTROLLER_PORT, listener_name};
 use super::nodes::ShardArrival;
 use super::routes::FramedRequest;
+use super::sites::{GATEWAY, public_node_at};
 use super::story::SentRequests;
 use super::{ClusterEvent, ClusterWorld, MILLISECOND, ShardPlace};
 use crate::broker::Wish;
@@ -38,7 +39,7 @@ const RARE_CALLS: [ApiKey; 11] = [
 ];
 
 #[derive(Debug)]
-enum SimPacket {
+pub(super) enum SimPacket {
     Connect,
     Accepted,
     Refused,
@@ -53,6 +54,8 @@ pub(super) enum SocketUser {
     Backlog,
     Shard(ShardPlace, ConnectionId),
     Client(usize),
+    /// Passes packets on to another cluster.
+    Gateway,
 }
 
 #[derive(Debug)]
@@ -62,7 +65,7 @@ pub(super) struct SimSocket {
     pub(super) port: u16,
     /// The address that the connecting node dialed. The target host may change its address before
     /// the packet arrives.
-    dialed: Option<SocketAddr>,
+    pub(super) dialed: Option<SocketAddr>,
     pub(super) user: SocketUser,
     /// In a secured run, the user name in the certificate of the connecting end.
     certified: Option<&'static str>,
@@ -103,6 +106,8 @@ pub(super) enum AffectedTraffic {
 pub(super) struct SimNetwork {
     pub(super) sockets: Vec<SimSocket>,
     pub(super) obstacles: Vec<Obstacle>,
+    /// The packets that have reached the gateway, each with its socket there.
+    pub(super) leaving: Vec<(SocketId, SimPacket)>,
     stalled: BTreeSet<SocketId>,
     backlog: Vec<SocketId>,
     latency_nanos_max: u64,
@@ -120,6 +125,7 @@ impl SimNetwork {
         Self {
             sockets: Vec::new(),
             obstacles: Vec::new(),
+            leaving: Vec::new(),
             stalled: BTreeSet::new(),
             backlog: Vec::new(),
             latency_nanos_max: 500_000 << prng.below(5),
@@ -165,7 +171,8 @@ impl ClusterWorld<'_> {
             SocketUser::Client(client) => user_of(&self.clients[client].client, history),
             _ => NODE,
         });
-        let ends = [(host, user), (node, SocketUser::Nobody)];
+        let accepting = if node == GATEWAY { SocketUser::Gateway } else { SocketUser::Nobody };
+        let ends = [(host, user), (node, accepting)];
         self.network.sockets.extend(ends.map(|(host, user)| SimSocket {
             host,
             port,
@@ -187,7 +194,8 @@ impl ClusterWorld<'_> {
     }
 
     pub(super) fn connect_shard(&mut self, place: ShardPlace, id: ConnectionId, to: SocketAddr) {
-        let Some(node) = self.names.node_at(to.ip()) else {
+        let Some(node) = self.names.node_at(to.ip()).or(public_node_at(to).and(Some(GATEWAY)))
+        else {
             let failure = CallFailure::TimedOut;
             return self.give(place, Input::NotConnected { connection: id, failure });
         };
@@ -250,7 +258,7 @@ impl ClusterWorld<'_> {
         }
     }
 
-    fn transmit(&mut self, from: SocketId, packet: SimPacket) {
+    pub(super) fn transmit(&mut self, from: SocketId, packet: SimPacket) {
         let delays = self.network.obstacles_of(from).filter_map(|obstacle| obstacle.delay_nanos);
         let nanos = 20_000 + self.prng.below(self.network.latency_nanos_max + delays.sum::<u64>());
         let socket = &mut self.network.sockets[from];
@@ -292,6 +300,9 @@ impl ClusterWorld<'_> {
     fn receive(&mut self, id: SocketId, packet: SimPacket) {
         let socket = &mut self.network.sockets[id];
         match packet {
+            _ if socket.user == SocketUser::Gateway => {
+                return self.network.leaving.push((id, packet));
+            }
             SimPacket::Connect => return self.answer_connect(id),
             SimPacket::Accepted | SimPacket::Bytes(_) if socket.user == SocketUser::Nobody => {
                 return self.transmit(id, SimPacket::Close);
@@ -309,7 +320,7 @@ impl ClusterWorld<'_> {
         match self.network.sockets[id].user {
             SocketUser::Shard(place, _) => self.arrive(place, ShardArrival::Readable(id)),
             SocketUser::Client(client) => self.client_reads(client, id),
-            SocketUser::Nobody | SocketUser::Backlog => {}
+            SocketUser::Nobody | SocketUser::Backlog | SocketUser::Gateway => {}
         }
     }
 

@@ -149,6 +149,7 @@ fn describe_message(api: ApiKey, version: i16, body: &[u8], is_request: bool) ->
     try_each!(
         produce::ProduceRequest,
         fetch::FetchRequest,
+        metadata::MetadataRequest,
         list_offsets::ListOffsetsRequest,
         delete_records::DeleteRecordsRequest,
         offset_commit::OffsetCommitRequest,
@@ -177,7 +178,8 @@ fn describe_message(api: ApiKey, version: i16, body: &[u8], is_request: bool) ->
 impl ClusterWorld<'_> {
     pub(super) fn tell(&mut self, line: impl FnOnce(&Self) -> String) {
         if let Some(narrator) = self.narrator.take() {
-            let whose = if self.as_stranger.is_some() { "STRANGER " } else { "" };
+            let site = self.layout.site.map_or("", |site| ["A ", "B ", "C "][site]);
+            let whose = if self.as_stranger.is_some() { "STRANGER " } else { site };
             (narrator.write)(format!("{:9.4} {whose}{}", self.now as f64 / 1e9, line(self)));
             self.narrator = Some(narrator);
         }

@@ -63,6 +63,7 @@ impl ClusterWorld<'_> {
         }
         let broker = self.nodes[place.node].process.as_mut().map(|process| &mut process.broker);
         self.model.judge("memory", memory::check(broker));
+        self.watch_site(place);
         if place.shard == 0 {
             self.note_hung_disks(place.node);
             self.watch_metadata(place.node);
@@ -122,6 +123,14 @@ impl ClusterWorld<'_> {
                 let result = replicated::check(&self.model, partition, self.seen.committed.end(id));
                 self.model.judge("replicated", result);
             }
+        }
+    }
+
+    fn watch_site(&mut self, place: ShardPlace) {
+        if let Some(shard) = self.layout.site.and(self.nodes[place.node].shard(place.shard))
+            && let Err(it) = self.model.site.observe(place.node, shard)
+        {
+            self.model.broken(it.property, format!("on {place}, {}", it.message));
         }
     }
 

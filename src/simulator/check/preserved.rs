@@ -1,0 +1,29 @@
+//! A mirror never destroys its copy. It deletes only records that the source has deleted, and
+//! replaces a topic only on request. The property `complete` rules out truncations.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::metadata::Image;
+use crate::mirrors::{LogHistory, mirrored_topics};
+
+/// Holds until the switch.
+pub(crate) fn check_start(copy: &LogHistory, source: &LogHistory) -> Result<(), String> {
+    match copy.start > source.start {
+        true => Err(format!("begins at {}, and its source at {}", copy.start, source.start)),
+        false => Ok(()),
+    }
+}
+
+/// Returns the number of replaced topics. The operator has asked for a recopy of the `released` ones.
+pub(crate) fn check_topics(
+    before: &Image,
+    image: &Image,
+    released: &BTreeSet<Arc<str>>,
+) -> Result<u64, String> {
+    let mut gone = mirrored_topics(before).filter(|(it, _)| image.topic(it.id).is_none());
+    gone.try_fold(0, |count, (topic, _)| match released.contains(&topic.name) {
+        true => Ok(count + 1),
+        false => Err(format!("the copy of {} is deleted", topic.name)),
+    })
+}

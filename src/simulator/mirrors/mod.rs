@@ -1,0 +1,177 @@
+//! The model of a site, which is one cluster of a mirrored run. It learns the logs from the
+//! replicas' memory after each turn, so it has batches that no client has read.
+
+mod counts;
+mod history;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+pub use self::counts::MirrorCounts;
+pub(crate) use self::counts::SwitchStep;
+use self::history::EMPTY_HISTORY;
+pub(crate) use self::history::{BatchRole, CommittedLog, LogHistory, SeenBatch, SeenRecord};
+use crate::check::{faithful, new_producers, read_only};
+use crate::config::{MirrorState, TopicMirror};
+use crate::log::{Log, Place};
+use crate::metadata::{Image, Topic};
+use crate::partition::Partition;
+use crate::record::{BatchHeader, Batches, HEADER_BYTES};
+use crate::report::Violation;
+use crate::shard::{Shard, Stage};
+use crate::types::{LeaderEpoch, Offset, Position, TopicPartition};
+
+/// A change of settings for the administrator to send once. A value of `None` deletes.
+#[derive(Clone, Debug)]
+pub(crate) struct SettingsOrder {
+    /// `None` for the whole cluster.
+    pub(crate) topic: Option<Arc<str>>,
+    pub(crate) changes: Vec<(String, Option<String>)>,
+}
+
+/// A replica after its previous turn.
+#[derive(Clone, Copy, Debug, Default)]
+struct WatchedReplica {
+    end: Offset,
+    /// Where its next batch goes, unless that begins a segment.
+    place: Place,
+    led_epoch: Option<LeaderEpoch>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SiteModel {
+    /// The client number in the records of the site's own producer.
+    pub(crate) client: u32,
+    pub(crate) elects_uncleanly: bool,
+    pub(crate) logs: BTreeMap<TopicPartition, LogHistory>,
+    replicas: BTreeMap<(usize, TopicPartition), WatchedReplica>,
+    /// The steps of switches since the last event, each with the node that took it.
+    pub(crate) steps: Vec<(SwitchStep, usize)>,
+    pub(crate) orders: VecDeque<SettingsOrder>,
+    pub(crate) last_refusal: Option<String>,
+    /// The offsets of the audited group: the last sent at the origin, the last read at a target.
+    pub(crate) offsets: BTreeMap<TopicPartition, i64>,
+    /// The partitions that have acknowledged a batch of the site's own producer.
+    pub(crate) written: BTreeSet<TopicPartition>,
+    /// Set once the copies are final, so that the reader begins its last pass.
+    pub(crate) is_settled: bool,
+    pub(crate) counts: MirrorCounts,
+}
+
+/// The topics that a mirror has created.
+pub(crate) fn mirrored_topics(image: &Image) -> impl Iterator<Item = (&Topic, TopicMirror)> {
+    image.topics().filter_map(|topic| Some((&**topic, TopicMirror::read(&topic.settings)?)))
+}
+
+/// The batches from `place` on. A batch stays in memory at least for the turn of its append.
+fn bytes_in_memory(log: &Log, place: Place) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for base in log.segment_bases().filter(|base| *base >= place.segment_base_offset) {
+        let mut at = place.max(Place { segment_base_offset: base, position: Position::ZERO });
+        while let Some(Ok(header)) =
+            log.in_memory(at, HEADER_BYTES).map(|it| BatchHeader::decode(&it))
+        {
+            bytes.extend(log.in_memory(at, header.total_bytes()).unwrap_or_default());
+            at.position = at.position.plus(header.total_bytes() as u64);
+        }
+    }
+    bytes
+}
+
+impl SiteModel {
+    pub(crate) fn history(&self, id: TopicPartition) -> &LogHistory {
+        self.logs.get(&id).unwrap_or(&EMPTY_HISTORY)
+    }
+
+    /// Call after each turn of each shard.
+    pub(crate) fn observe(&mut self, node: usize, shard: &Shard) -> Result<(), Violation> {
+        let has_started = shard.stage() != Stage::Starting;
+        for replica in shard.store().partitions() {
+            let topic = shard.image().topic(replica.id.topic);
+            let Some(topic) = topic.filter(|it| !it.name.starts_with("__")) else { continue };
+            let (end, place) = (replica.end().offset, replica.log.end());
+            let led_epoch = (has_started && replica.is_leader()).then_some(replica.leader_epoch);
+            let before =
+                self.replicas.insert((node, replica.id), WatchedReplica { end, place, led_epoch });
+            if has_started {
+                self.observe_replica(node, topic, replica, before.unwrap_or_default()).map_err(
+                    |it| {
+                        let message =
+                            format!("{}-{} {}", topic.name, replica.id.partition, it.message);
+                        Violation { message, ..it }
+                    },
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    fn observe_replica(
+        &mut self,
+        node: usize,
+        topic: &Topic,
+        replica: &Partition,
+        before: WatchedReplica,
+    ) -> Result<(), Violation> {
+        if replica.end().offset > before.end {
+            self.observe_appends(node, topic, replica, before)?;
+        }
+        let history = self.logs.entry(replica.id).or_default();
+        if replica.is_leader() {
+            let reset = history.reset;
+            history.commit(replica, self.elects_uncleanly);
+            if history.reset != reset
+                && TopicMirror::state_of(&topic.settings) == Some(MirrorState::Switching)
+            {
+                self.steps.push((SwitchStep::Committed, node));
+            }
+            let start = replica.log_start();
+            if start > history.start {
+                let first = history.log().since(start).first();
+                self.counts.starts_inside_batches +=
+                    u64::from(first.is_some_and(|it| it.header.base_offset < start));
+                history.start = start;
+            }
+        }
+        new_producers::check_replica(history, replica).map_err(Violation::of("new_producers"))
+    }
+
+    fn observe_appends(
+        &mut self,
+        node: usize,
+        topic: &Topic,
+        replica: &Partition,
+        before: WatchedReplica,
+    ) -> Result<(), Violation> {
+        let history = self.logs.entry(replica.id).or_default();
+        let state = TopicMirror::read(&topic.settings).map(|it| it.state);
+        let has_led = replica.is_leader() && before.led_epoch == Some(replica.leader_epoch);
+        let mut end = before.end.max(replica.log.start_offset());
+        let bytes = bytes_in_memory(&replica.log, before.place);
+        for batch in Batches::new(&bytes).filter(|it| it.header().next_offset() > before.end) {
+            let header = batch.header();
+            let follows = std::mem::replace(&mut end, header.next_offset()).min(header.base_offset);
+            if has_led {
+                faithful::check_epoch(header, replica).map_err(Violation::of("faithful"))?;
+            } else if history.has(header) {
+                continue;
+            }
+            let is_first = follows <= history.start.max(replica.log_start());
+            let seen = SeenBatch {
+                follows,
+                is_first,
+                state,
+                ..SeenBatch::new(&batch).map_err(Violation::of("contents"))?
+            };
+            if state == Some(MirrorState::Switching) && seen.role != BatchRole::Records {
+                self.steps.push((SwitchStep::Appended, node));
+                self.counts.aborts += u64::from(seen.role == BatchRole::Abort);
+            }
+            self.counts.gaps += u64::from(follows < header.base_offset && !is_first);
+            self.counts.batches += u64::from(state == Some(MirrorState::Copying));
+            read_only::check(&seen, self.client).map_err(Violation::of("read_only"))?;
+            history.append(seen);
+        }
+        Ok(())
+    }
+}
