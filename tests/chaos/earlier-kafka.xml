@@ -21,6 +21,7 @@
       <exclusions>
         <exclusion><groupId>org.apache.logging.log4j</groupId><artifactId>log4j-slf4j-impl</artifactId></exclusion>
         <exclusion><groupId>org.slf4j</groupId><artifactId>slf4j-reload4j</artifactId></exclusion>
+        <exclusion><groupId>org.slf4j</groupId><artifactId>slf4j-log4j12</artifactId></exclusion>
         <exclusion><groupId>org.apache.kafka</groupId><artifactId>connect-api</artifactId></exclusion>
         <exclusion><groupId>org.apache.kafka</groupId><artifactId>connect-json</artifactId></exclusion>
         <exclusion><groupId>org.apache.kafka</groupId><artifactId>connect-runtime</artifactId></exclusion>

@@ -98,7 +98,8 @@ LONG = [
         MILLSTREAM_PREVIOUS=$(tests/released/build 074560c)
         MILLSTREAM_FORMAT_10=$(tests/released/build 64d6b5e)
         export MILLSTREAM_RELEASED MILLSTREAM_PREVIOUS MILLSTREAM_FORMAT_10
-        for release in 3.7.2 3.8.1 3.9.1 4.0.1 4.1.1; do tests/chaos/earlier-kafka $release; done
+        for release in 2.8.2 3.7.2 3.8.1 3.9.1 4.0.1 4.1.1; do tests/chaos/earlier-kafka $release; done
+        tests/chaos/mirror-maker
         tests/chaos/object-stores seaweedfs kafka
         tests/chaos/run long --jobs 2
         tests/chaos/run kills partitions reassignment --jobs 1 --data "${TMPDIR:-/tmp}"

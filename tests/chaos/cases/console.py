@@ -16,13 +16,16 @@ import urllib.request
 import admin
 import faults
 import users
+from broker import BINARY
 from cases import case
 from clients import Failed
 from cluster import WAIT_SECONDS, Cluster, expect, say
 from judge import Traffic
+from nodes import CLIENT_PORT, Node
 from playwright.sync_api import TimeoutError as BrowserTimeout
 from playwright.sync_api import sync_playwright
 from protection import SCRAM_BROKERS, password_of
+from sandbox import shell
 
 ADMIN_PORT = 9644
 WAIT_MILLIS = 1000 * WAIT_SECONDS
@@ -42,6 +45,7 @@ PAGES = {
     "topic?name=verified": ["producer\tapp", "consumer\tapp", "min.insync.replicas", "millstream-verify-"],
     "groups": [GROUP, "Stable"],
     f"group?name={GROUP}": ["orders", "Lag in records", "joined"],
+    "mirrors": ["No mirror copies into this cluster"],
     "latency": ["ack.p99<30s", "Produce"],
     "transactions": ["verify"],
     "access": ["guest", "User:app", "SCRAM-SHA-512"],
@@ -225,6 +229,31 @@ def check_schemas(cluster: Cluster, viewer: Viewer) -> None:
     expect("the decoded export", json.loads(viewer.export("JSON lines"))["value"], '{"price":4711}')
 
 
+def check_mirror(cluster: Cluster, viewer: Viewer) -> None:
+    source = Node(9, cluster.folder, "broker")
+    source.open({"PLAINTEXT": CLIENT_PORT})
+    cluster.callback(source.kill)
+    source.start()
+    properties = cluster.folder / "source.properties"
+    properties.write_text("security.protocol=PLAINTEXT\n")
+    options = ("--bootstrap", source.bootstrap, "--command-config", properties)
+    shell(BINARY, "cluster", "health", "--wait", WAIT_SECONDS, *options)
+    shell(BINARY, "produce", "copied", *options, stdin="one\n")
+    cluster.run("mirror", "create", "east", "--source", source.bootstrap, "--source-config", properties)
+    viewer.visit("topic?name=copied", "read-only until mirror east")
+    viewer.photograph("topic-mirrored")
+    viewer.page.get_by_role("link", name="east").click()
+    viewer.sees("would lose 0 records", "copied\tcopying", "share groups are not copied")
+    source.kill()
+    viewer.sees("would lose an unknown number of records")
+    viewer.photograph("mirror")
+    viewer.visit("mirrors", "east\tcopying", "unknown")
+    viewer.visit("topics", "copied mirrored")
+    viewer.photograph("topics-mirrored")
+    cluster.run("mirror", "failover", "east", "--execute")
+    cluster.run("mirror", "delete", "east")
+
+
 def check_acls(cluster: Cluster, viewer: Viewer, guest: Viewer) -> None:
     viewer.visit("access", "Add an ACL")
     viewer.submit("Add an ACL", "Add", principal="guest", resource_name="verif*")
@@ -320,6 +349,7 @@ def console(cluster):
         check_topic(cluster, viewer)
         check_export(cluster, viewer)
         check_schemas(cluster, viewer)
+        check_mirror(cluster, viewer)
         guest = Viewer(browser, cluster[1], "guest")
         check_guest(guest)
         check_acls(cluster, viewer, guest)
@@ -337,4 +367,4 @@ def console(cluster):
             cluster[3].thaw()
     # The viewers' refused requests come from the nodes' addresses, and would count as false alarms in the logs.
     cluster.protection = None
-    return f"{len(PAGES) + 3} pages"
+    return f"{len(PAGES) + 4} pages"
