@@ -49,7 +49,7 @@ fn both_spellings_of_a_query_have_the_same_answers_and_permissions() {
         ((ErrorCode::ClusterAuthorizationFailed.code(), String::new()), |text: &str| {
             (0, text.to_owned())
         });
-    (0..10).for_each(|kind| assert_eq!(by_api(client, 1, kind), denied, "{kind}"));
+    (0..11).for_each(|kind| assert_eq!(by_api(client, 1, kind), denied, "{kind}"));
     assert_eq!(by_names(client, "1", &["millstream.figures/groups"]), denied);
     assert_eq!(by_names(client, "", &["millstream.hidden.topics"]), found("null"));
 
@@ -60,7 +60,7 @@ fn both_spellings_of_a_query_have_the_same_answers_and_permissions() {
     assert_eq!(by_names(client, "", &["millstream.hidden.topics"]), found("1"));
     assert_eq!([&by_api(client, 1, 7), &by_names(client, "1", &SHORTAGE)], [&denied; 2]);
     let unknown = by_names(client, "1", &["millstream.figures/x"]);
-    let invalid = [by_api(client, 2, 0).0, by_api(client, 1, 9).0, unknown.0];
+    let invalid = [by_api(client, 2, 0).0, by_api(client, 1, 99).0, unknown.0];
     assert_eq!(invalid, [ErrorCode::InvalidRequest.code(); 3]);
 
     broker.admin("millstream acls create --principal ANONYMOUS --cluster --operation all");
