@@ -79,6 +79,7 @@ LONG = [
         GROUPS_SEEDS=200 {RUST_TESTS} run library groups::random_
         tests/simulate --from 1000001 --seeds 10000
         tests/simulate --from 2000001 --seeds 3000
+        tests/simulate --from 2000000001 --seeds 300
     """, ("build",), ("planted",)),
     Stage("replay", FOREGROUND, """
         tests/guest/replay "$MILLSTREAM"
