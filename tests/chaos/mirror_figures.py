@@ -169,7 +169,7 @@ def mirror_far(cluster: Cluster, rounds: int = 3) -> str:
     return f"the proxy alone: {alone}; partitions: {ratio('MB/s', {it.name: rates[it] for it in rates})}"
 
 
-def mirror_tail(cluster: Cluster, rounds: int = 5) -> str:
+def mirror_tail(cluster: Cluster, rounds: int = 3) -> str:
     """Acknowledgement p99 of another topic at 10 MB/s, in turns alone and beside a catch-up without a throttle."""
     source, node = millstream_site(cluster), start_standalone(cluster, DEFAULTS)
     admin.create(source, "backlog", [[1]] * 16)
@@ -179,8 +179,9 @@ def mirror_tail(cluster: Cluster, rounds: int = 5) -> str:
     # A real source does not use the target's CPU time.
     shell("chrt", "--all-tasks", "--idle", "--pid", 0, source[1].process.pid)
 
+    # A catch-up needs 12 s to reach its highest rate.
     def tail() -> float:
-        load = ("--topic", "live", "--rate", f"{10_000 * min(SCALE, 1):.0f}kB", "--groups", 0, "--duration", 3)
+        load = ("--topic", "live", "--rate", f"{10_000 * min(SCALE, 1):.0f}kB", "--groups", 0, "--duration", 15)
         return benchmarks.result("--bootstrap", node.bootstrap, *load)["parts"][0]["ack"]["quantiles_ms"]["p99"]
 
     alone, beside, rates, short = [], [], [], 0
