@@ -14,6 +14,9 @@ use millstream::protocol::messages::describe_configs::{
 use millstream::protocol::messages::incremental_alter_configs::{
     self as incremental, IncrementalAlterConfigsRequest,
 };
+use millstream::protocol::messages::list_offsets::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+};
 use millstream::protocol::{Array, ErrorCode};
 use millstream_testing::client::{Client, ask};
 use millstream_testing::command::{finish, millstream};
@@ -203,6 +206,32 @@ fn changes_need_alter_on_the_cluster_and_show_no_secret() {
     target.kill();
     let inspected = output_of(millstream(&["inspect", target.data().to_str().unwrap(), "--json"]));
     assert!(inspected.contains("\"topics\":1") && !inspected.contains("hunter2"), "{inspected}");
+}
+
+#[test]
+fn cluster_action_lists_offsets_only_while_a_mirror_exists() {
+    let target = Node::start_with(&[
+        "--set=authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "--set=allow.everyone.if.no.acl.found=true",
+    ]);
+    let partitions = [ListOffsetsPartition { timestamp: -1, ..Default::default() }];
+    let topics = [ListOffsetsTopic { name: "own", partitions: Array::new(&partitions) }];
+    let request =
+        ListOffsetsRequest { replica_id: -1, topics: Array::new(&topics), ..Default::default() };
+    let code = || {
+        Client::connect(target.address).ask(1, &request, |answer| {
+            answer.topics.iter().flat_map(|it| it.partitions).next().unwrap().error_code
+        })
+    };
+    let acl = |rule| run(&target, &format!("acls create --principal ANONYMOUS {rule}"));
+    target.produce(&["own"], b"1\n");
+    acl("--operation all --cluster");
+    acl("--deny --operation all --topic own");
+    assert_eq!(code(), ErrorCode::TopicAuthorizationFailed.code());
+    mirror(&source(), &target);
+    assert_eq!(code(), 0);
+    acl("--deny --operation cluster-action --cluster");
+    assert_eq!(code(), ErrorCode::TopicAuthorizationFailed.code());
 }
 
 #[test]

@@ -11,10 +11,12 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use millstream::acl::AclPolicy;
 use millstream::security::sasl::oauth::jwt::Jwt;
 use millstream_testing::folder::Folder;
+use millstream_testing::node::Node;
 use millstream_testing::waiting::eventually;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::mirror::{await_text, create_mirror};
 
 const ENABLED: &str = "sasl.enabled.mechanisms=OAUTHBEARER";
 const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
@@ -205,4 +207,39 @@ fn the_jwt_bearer_grant_sends_a_signed_assertion() {
     assert_eq!(header, json!({"alg": "ES256", "kid": "k1", "typ": "JWT"}));
     assert_eq!([&claims["iss"], &claims["sub"]], ["me", "service"]);
     assert_eq!(claims["exp"].as_i64().unwrap() - claims["nbf"].as_i64().unwrap(), 360);
+}
+
+#[test]
+fn a_mirror_waits_for_its_provider_and_logs_in_with_a_new_token() {
+    let (keys, folder) = (Provider::start(fixture()), Folder::temporary());
+    let token = json!({"access_token": fixture()["valid"]["RS256"], "expires_in": 3600});
+    let provider = Provider::start(token.clone());
+    let source = Node::start_with(&[
+        "--set=listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT",
+        &format!("--set={ENABLED}"),
+        &format!("--set=sasl.oauthbearer.jwks.endpoint.url={}", keys.url),
+        "--set=sasl.oauthbearer.expected.audience=kafka",
+    ]);
+    let properties = format!(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\n{TOKEN_URL}={}\n\
+         sasl.jaas.config=OAuthBearerLoginModule required clientId=id clientSecret=hunter2;\n",
+        provider.url
+    );
+    folder.write("login", &properties);
+    let login = format!("--command-config={}/login", folder.path().display());
+    source.produce(&["t", &login], b"1\n");
+    let mut target = Node::start();
+    create_mirror(&source, &target, &properties);
+    await_text(&target, "consume t", "1\n");
+
+    target.kill();
+    source.produce(&["t", &login], b"2\n");
+    provider.answer(Value::Null);
+    target.restart();
+    let status = await_text(&target, "mirror status m", "the SASL login failed");
+    provider.answer(token);
+    await_text(&target, "consume t", "1\n2\n");
+    let log = target.last_words();
+    assert_has(&log, "HTTP 503");
+    assert!(!status.contains("hunter2") && !log.contains("hunter2"));
 }
