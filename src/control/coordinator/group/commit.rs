@@ -11,6 +11,7 @@ use super::{
     FetchTopic, FetchedPartition, FetchedTopic, GroupError, GroupState, ReplyId, Response,
     TransactionalProducer,
 };
+use crate::metadata::Image;
 use crate::planted::{Bug, planted};
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
 
@@ -191,14 +192,20 @@ impl Group {
 
 impl Offsets {
     /// The committed offsets of the requested topics.
-    pub(super) fn fetch(&self, topics: Vec<FetchTopic>, require_stable: bool) -> Vec<FetchedTopic> {
+    pub(super) fn fetch(
+        &self,
+        image: &Image,
+        topics: Vec<FetchTopic>,
+        require_stable: bool,
+    ) -> Vec<FetchedTopic> {
         let fetched = topics.into_iter().map(|FetchTopic { name, id, partitions }| {
+            let wanted = if id == Uuid::ZERO { current_id(image, &name) } else { id };
             let find = |partition| {
                 if require_stable && self.is_unstable(&name, partition) {
                     return unstable(partition);
                 }
                 let committed = self.get(&name, partition);
-                let committed = committed.filter(|offset| is_same_topic(offset.topic_id, id));
+                let committed = committed.filter(|offset| is_same_topic(offset.topic_id, wanted));
                 fetched(partition, committed)
             };
             let partitions = partitions.into_iter().map(find).collect();
@@ -209,12 +216,16 @@ impl Offsets {
 
     /// Returns all committed offsets. As in Kafka, a partition whose only offset is still pending
     /// is not listed.
-    pub(super) fn fetch_all(&self, require_stable: bool) -> Vec<FetchedTopic> {
+    pub(super) fn fetch_all(&self, image: &Image, require_stable: bool) -> Vec<FetchedTopic> {
         let mut topics: Vec<FetchedTopic> = Vec::new();
         for (topic, partition, committed) in self.durable() {
-            if topics.last().is_none_or(|last| last.name != topic) {
-                let (name, partitions) = (topic.to_owned(), Vec::new());
-                topics.push(FetchedTopic { name, id: Uuid::ZERO, partitions });
+            let listed = topics.last().filter(|last| last.name == topic).map(|last| last.id);
+            let id = listed.unwrap_or_else(|| current_id(image, topic));
+            if !is_same_topic(committed.topic_id, id) {
+                continue;
+            }
+            if listed.is_none() {
+                topics.push(FetchedTopic { name: topic.to_owned(), id, partitions: Vec::new() });
             }
             let last = topics.last_mut().expect("pushed above");
             last.partitions.push(match require_stable && self.is_unstable(topic, partition) {
@@ -240,6 +251,12 @@ fn record_bytes(request: &CommitRequest, metadata_max: usize) -> usize {
 /// `offset.metadata.max.bytes`.
 fn characters(offset: &CommitPartition) -> usize {
     offset.metadata.as_ref().map_or(0, |metadata| metadata.encode_utf16().count())
+}
+
+/// A deleted topic's offsets stay until their tombstones commit, and a new topic may have its name
+/// by then. Returns zero if no topic has the name.
+fn current_id(image: &Image, name: &str) -> Uuid {
+    image.topic_named(name).map_or(Uuid::ZERO, |topic| topic.id)
 }
 
 /// Whether two topic ids match. The zero id means unknown and matches any id.

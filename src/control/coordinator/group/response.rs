@@ -133,7 +133,7 @@ pub struct FetchedGroup {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FetchedTopic {
     pub name: String,
-    /// Echoed from the request; zero if the request was for all topics.
+    /// Echoed from the request. In a list of all topics it is zero only for a deleted topic.
     pub id: Uuid,
     /// In request order, or by partition index if the request was for all topics.
     pub partitions: Vec<FetchedPartition>,

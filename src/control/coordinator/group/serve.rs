@@ -154,13 +154,14 @@ impl Groups {
     }
 
     fn fetch(&self, request: FetchGroup, require_stable: bool) -> FetchedGroup {
+        let image = &self.cluster.image;
         let FetchGroup { group: id, member_id, member_epoch, topics } = request;
         let topics = match self.groups.get(&*id) {
             Some(group) => group.check_fetch(member_id.as_deref(), member_epoch).map(|()| {
-                let all = || group.offsets.fetch_all(require_stable);
-                topics.map_or_else(all, |topics| group.offsets.fetch(topics, require_stable))
+                let all = || group.offsets.fetch_all(image, require_stable);
+                topics.map_or_else(all, |topics| group.offsets.fetch(image, topics, require_stable))
             }),
-            None => Ok(Offsets::default().fetch(topics.unwrap_or_default(), require_stable)),
+            None => Ok(Offsets::default().fetch(image, topics.unwrap_or_default(), require_stable)),
         };
         FetchedGroup { group: id, topics }
     }
