@@ -1,4 +1,4 @@
-//! The settings of mirrors: who may change them by which API, their secrets, and their restore.
+//! The settings of mirrors: the permissions of each API, secrets, and restores.
 
 use std::process::Command;
 

@@ -9,7 +9,7 @@ use crate::config::{SecurityOptions, SecurityProtocol, Value, definitions, parse
 const JAAS: &str = "sasl.jaas.config";
 const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
 const TRUSTED: &str = "ssl.truststore.certificates";
-/// The keys that decide who receives the credentials, and how they are protected on the way.
+/// The settings that choose the credentials' destination, and their protection in transit.
 const ROUTE_KEYS: [&str; 9] = [
     StoredMirror::BOOTSTRAP,
     TOKEN_URL,

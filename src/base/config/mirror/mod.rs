@@ -228,7 +228,7 @@ impl MirrorSettings {
         }
     }
 
-    /// Whether the name fits the mirror's pattern, whatever the mirror's state.
+    /// Whether the name fits the mirror's pattern. The mirror's state does not matter.
     pub fn takes_topic(&self, topic: &str) -> bool {
         match &self.topics {
             Some(pattern) => can_be_mirrored(topic) && pattern.matches(topic),

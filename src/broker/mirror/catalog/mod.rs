@@ -52,7 +52,7 @@ const KAFKA_2_METADATA: i16 = 6;
 
 type CatalogRound = SyncRound<CatalogWait>;
 
-/// Whether a mirror may create a topic of this name, whatever its pattern is.
+/// Whether any mirror may create a topic of this name.
 pub fn is_copyable_topic(name: &str) -> bool {
     validate_topic_name(name).is_ok() && can_be_mirrored(name)
 }
