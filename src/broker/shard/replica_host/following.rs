@@ -324,7 +324,7 @@ impl FetcherHost<'_> {
             }
             Err(unfit) => return self.back_off(id, &unfit),
         };
-        if self.may_miss_deletions(slot, batches) {
+        if self.may_miss_deletions(slot, batches, end) {
             return self.copy_again(id, slot);
         }
         let store = self.service.store_mut();
@@ -358,7 +358,7 @@ impl FetcherHost<'_> {
     /// Leaders keep tombstones and markers while a replica is out of sync, but that does not cover
     /// a replica restored from a backup. Discarding such a replica is safe: it lacks committed
     /// records, so no clean election relies on it.
-    fn may_miss_deletions(&mut self, slot: u32, batches: &[u8]) -> bool {
+    fn may_miss_deletions(&mut self, slot: u32, batches: &[u8], committed: Offset) -> bool {
         let partition = self.service.partition_mut(slot);
         partition.replica.is_current |= partition.log.start_offset() == partition.end().offset;
         if partition.replica.is_current {
@@ -366,8 +366,11 @@ impl FetcherHost<'_> {
         }
         let partition = self.service.partition(slot);
         // A mirror copies gaps that are not committed yet, and gaps of topics without compaction.
+        // A replica with all committed records may be in sync before its own image says so.
         if self.view.topics.by_id(partition.id.topic).is_some_and(|it| it.settings.mirror.is_some())
-            && (self.is_electable(partition.id) || !partition.settings.cleanup.compact)
+            && (partition.end().offset >= committed
+                || self.is_electable(partition.id)
+                || !partition.settings.cleanup.compact)
         {
             return false;
         }
