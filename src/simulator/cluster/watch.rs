@@ -128,7 +128,7 @@ impl ClusterWorld<'_> {
 
     fn watch_site(&mut self, place: ShardPlace) {
         if let Some(shard) = self.layout.site.and(self.nodes[place.node].shard(place.shard))
-            && let Err(it) = self.model.site.observe(place.node, shard)
+            && let Err(it) = self.model.site.observe((place.node, place.shard), shard)
         {
             self.model.broken(it.property, format!("on {place}, {}", it.message));
         }

@@ -4,6 +4,7 @@
 mod counts;
 mod history;
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -15,6 +16,7 @@ use crate::check::{faithful, new_producers, read_only};
 use crate::config::{MirrorState, TopicMirror};
 use crate::log::{Log, Place};
 use crate::metadata::{Image, Topic};
+use crate::model::{Cleanup, Identity};
 use crate::partition::Partition;
 use crate::record::{BatchHeader, Batches, HEADER_BYTES};
 use crate::report::Violation;
@@ -36,6 +38,15 @@ struct WatchedReplica {
     /// Where its next batch goes, unless that begins a segment.
     place: Place,
     led_epoch: Option<LeaderEpoch>,
+    shard: u16,
+}
+
+/// A leader that has left its shard. The commit of its last turn there is not seen until a shard
+/// leads the partition again, so the check of its acknowledgements waits.
+#[derive(Clone, Debug, Default)]
+struct DepartedLeader {
+    epoch: Option<LeaderEpoch>,
+    unchecked: Vec<((i64, Identity), Cleanup)>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -45,6 +56,7 @@ pub(crate) struct SiteModel {
     pub(crate) elects_uncleanly: bool,
     pub(crate) logs: BTreeMap<TopicPartition, LogHistory>,
     replicas: BTreeMap<(usize, TopicPartition), WatchedReplica>,
+    departed: BTreeMap<TopicPartition, DepartedLeader>,
     /// The steps of switches since the last event, each with the node that took it.
     pub(crate) steps: Vec<(SwitchStep, usize)>,
     pub(crate) orders: VecDeque<SettingsOrder>,
@@ -83,16 +95,46 @@ impl SiteModel {
         self.logs.get(&id).unwrap_or(&EMPTY_HISTORY)
     }
 
+    pub(crate) fn acknowledged(
+        &mut self,
+        id: TopicPartition,
+        record: (i64, Identity),
+        cleanup: Cleanup,
+    ) -> Result<(), String> {
+        self.written.insert(id);
+        let is_unseen = record.0 >= self.history(id).log().end().get();
+        if let Some(leader) = self.departed.get_mut(&id).filter(|_| is_unseen) {
+            leader.unchecked.push((record, cleanup));
+            return Ok(());
+        }
+        new_producers::check_acknowledged(self.history(id).log(), record, cleanup)
+    }
+
     /// Call after each turn of each shard.
-    pub(crate) fn observe(&mut self, node: usize, shard: &Shard) -> Result<(), Violation> {
+    pub(crate) fn observe(
+        &mut self,
+        (node, number): (usize, u16),
+        shard: &Shard,
+    ) -> Result<(), Violation> {
+        for (&(owner, id), replica) in &self.replicas {
+            if (owner, replica.shard) == (node, number)
+                && replica.led_epoch.is_some()
+                && shard.store().slot(id).is_none()
+            {
+                let leader = self.departed.entry(id).or_default();
+                leader.epoch = leader.epoch.max(replica.led_epoch);
+            }
+        }
         let has_started = shard.stage() != Stage::Starting;
         for replica in shard.store().partitions() {
             let topic = shard.image().topic(replica.id.topic);
             let Some(topic) = topic.filter(|it| !it.name.starts_with("__")) else { continue };
             let (end, place) = (replica.end().offset, replica.log.end());
             let led_epoch = (has_started && replica.is_leader()).then_some(replica.leader_epoch);
-            let before =
-                self.replicas.insert((node, replica.id), WatchedReplica { end, place, led_epoch });
+            let before = self.replicas.insert(
+                (node, replica.id),
+                WatchedReplica { end, place, led_epoch, shard: number },
+            );
             if has_started {
                 self.observe_replica(node, topic, replica, before.unwrap_or_default()).map_err(
                     |it| {
@@ -120,6 +162,16 @@ impl SiteModel {
         if replica.is_leader() {
             let reset = history.reset;
             history.commit(replica, self.elects_uncleanly);
+            // A new leader's high watermark may still lag.
+            if replica.high_watermark().offset == replica.end().offset
+                && let Entry::Occupied(departed) = self.departed.entry(replica.id)
+                && departed.get().epoch <= Some(replica.leader_epoch)
+            {
+                for (record, cleanup) in departed.remove().unchecked {
+                    new_producers::check_acknowledged(history.log(), record, cleanup)
+                        .map_err(Violation::of("new_producers"))?;
+                }
+            }
             if history.reset != reset
                 && TopicMirror::state_of(&topic.settings) == Some(MirrorState::Switching)
             {

@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{LATE, MILLISECOND, any_of, partitions};
-use crate::check::new_producers;
 use crate::client::View;
 use crate::client::producer::append_record;
 use crate::client::scripted::{ResponseFrame, Round, Script};
@@ -120,12 +119,7 @@ impl Script for SiteWriter {
             Ok(true) => {
                 let (first, _) =
                     self.writes.entry(id).or_default().pending.take().expect("it was sent");
-                site.written.insert(id);
-                new_producers::check_acknowledged(
-                    site.history(id).log(),
-                    (result.base_offset, first),
-                    view.model.cleanup,
-                )
+                site.acknowledged(id, (result.base_offset, first), view.model.cleanup)
             }
             other => other.map(drop),
         };
