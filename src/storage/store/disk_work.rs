@@ -7,6 +7,8 @@ use core::time::Duration;
 /// stalls, as throttled volumes do.
 pub(super) const STRAINS: [(Duration, u32); 2] =
     [(Duration::from_millis(2), 80), (Duration::from_millis(12), 15)];
+/// A commit is two operations: a write and a flush.
+const SMALL_COMMIT_BYTES: u64 = 16 << 10;
 
 /// The work of one shard on one disk since its last report.
 #[derive(Clone, Copy, Debug, Default)]
@@ -77,6 +79,9 @@ pub(super) struct DiskRates {
     pub(super) has_long_waits: bool,
     /// Set if waits of either kind covered two thirds of the time.
     pub(super) is_busy: bool,
+    /// Set if the longer waits strained the disk, and its commits were small. They end in padding,
+    /// so gathering them saves both operations and bytes.
+    pub(super) stalls_on_small_commits: bool,
 }
 
 impl DiskRates {
@@ -92,6 +97,8 @@ impl DiskRates {
             has_large_batches: work.large_batch_bytes > (work.log_bytes + work.unlogged_bytes) / 2,
             has_long_waits: work.waited[1] >= time / 3,
             is_busy: work.waited[0] >= time * 2 / 3,
+            stalls_on_small_commits: work.waited[1] >= time / 100 * STRAINS[1].1
+                && work.log_bytes + work.unlogged_bytes < work.operations * SMALL_COMMIT_BYTES / 2,
         }
     }
 

@@ -193,7 +193,7 @@ impl DiskGauge {
             _ => 0,
         };
         // A trial runs to its end. The disk may be calm only because rounds hold the clients back.
-        if !is_strained && self.rival.is_none() && !self.may_be_over(window) {
+        if !is_strained && self.rival.is_none() && !self.may_be_over(now, window) {
             (self.period, self.periods) = (StrainPeriod::default(), 0);
             return;
         }
@@ -244,7 +244,7 @@ impl DiskGauge {
 
     /// Whether the shortage may be left over from a start, a stall, or logs that are now packed.
     /// Rounds cost latency, and look like strain themselves.
-    fn may_be_over(&self, rates: DiskRates) -> bool {
+    fn may_be_over(&self, now: Instant, rates: DiskRates) -> bool {
         let was_carried = !exceeds(rates.record_bytes, self.carried, 20);
         match self.pace.shortage {
             _ if rates.record_bytes < FEW_BYTES => false,
@@ -253,6 +253,10 @@ impl DiskGauge {
                 !self.plain.has_long_waits
                     || was_carried
                     || self.prompt_windows >= PROMPT_PERIODS * WINDOWS_PER_PERIOD
+            }
+            // The gap shrinks until the disk stalls again, or the shortage ends.
+            DiskShortage::Operations if self.plain.stalls_on_small_commits && !rates.is_busy => {
+                now >= self.plain_expires
             }
             DiskShortage::Operations => {
                 !rates.has_long_waits && exceeds(self.plain.operations, rates.operations, 100)
@@ -332,10 +336,16 @@ impl DiskGauge {
                 (Operations, (Nothing, plain))
             }
             (Some((Nothing, _)), Bytes) if may_lack_operations => (Operations, (Bytes, rates)),
-            (Some(rival), _) => return self.end_trial(now, rival, rates),
             (None, _) if now < self.next_trial => return current,
+            // A trial would take the saved padding for lost records.
+            (None | Some((Operations, _)), Nothing)
+                if rates.stalls_on_small_commits && !has_few_operations =>
+            {
+                return Operations;
+            }
+            (Some(rival), _) => return self.end_trial(now, rival, rates),
             (None, Nothing) if may_settle && self.periods < PROMPT_PERIODS => return current,
-            (None, _) if self.may_be_over(rates) => (Nothing, (current, rates)),
+            (None, _) if self.may_be_over(now, rates) => (Nothing, (current, rates)),
             (None, Operations) if is_outdated && !rates.has_long_waits => {
                 (Nothing, (current, rates))
             }

@@ -554,6 +554,11 @@ impl Wal {
         self.files.recycle(generation)
     }
 
+    /// While set, new files are only allocated, however small the commits are.
+    pub fn skip_zeros(&mut self, skips: bool) {
+        self.files.skips_zeros = skips;
+    }
+
     /// While set, the log makes no file in advance.
     pub fn set_frugal(&mut self, is_frugal: bool) {
         self.files.is_frugal = is_frugal;

@@ -319,6 +319,19 @@ impl CommitLane {
         self.wal.set_earlier_bytes(bytes);
     }
 
+    pub(super) fn follow(&mut self, pace: DiskPace) {
+        let lacks_operations = pace.shortage == DiskShortage::Operations;
+        // A disk that wants few logs without a shortage was short of operations a moment ago.
+        let avoids_bursts =
+            lacks_operations || (pace.shortage == DiskShortage::Nothing && pace.wants_few_logs);
+        self.disk_pace = pace;
+        self.scheduler.allowance = pace.maintenance_bytes_per_second;
+        self.scheduler.saving_gap = lacks_operations.then_some(pace.gap);
+        self.scheduler.avoids_bursts = avoids_bursts;
+        // At that pace, the log would be full before its next file had its zeros.
+        self.wal.skip_zeros(avoids_bursts);
+    }
+
     pub(super) fn set_frugal(&mut self, is_frugal: bool) {
         self.wal.set_frugal(is_frugal);
     }

@@ -17,6 +17,10 @@ use crate::types::Instant;
 /// Background bytes allowed per committed byte. Each logged byte is also written to a segment, and
 /// a growing write-ahead log may zero one byte for it in advance.
 const LOG_CREDIT_PER_BYTE: usize = 2;
+/// While the scheduler avoids bursts, segment writes get these bytes a second beyond
+/// [`LOG_CREDIT_PER_BYTE`], and save up this many.
+const EVEN_BYTES_PER_SECOND: u64 = 4 << 20;
+const EVEN_KEPT_BYTES_MAX: i64 = 1 << 20;
 /// Maintenance bytes allowed per byte appended to a compacted or moving partition. Compaction reads
 /// each new byte twice and writes it at most once, so this lets it keep up with producers.
 const MAINTENANCE_CREDIT_PER_BYTE: usize = 3;
@@ -65,6 +69,8 @@ pub(super) struct DiskScheduler {
     /// Credit for segment writes and zeroing, in bytes. Negative after a request that was larger
     /// than the credit.
     log_credit: i64,
+    /// A second limit on those writes, in their real bytes, while `avoids_bursts` is set.
+    even_credit: i64,
     maintenance_credit: i64,
     /// The credit for maintenance that appends to compacted or moving partitions have earned since
     /// the last grant.
@@ -84,6 +90,8 @@ pub(super) struct DiskScheduler {
     /// While the disk is short of operations: the gap between its rounds. Each request then costs a
     /// whole piece, and no write is split.
     pub(super) saving_gap: Option<Duration>,
+    /// A disk with a limit on operations usually has one on bytes too, which a checkpoint would use up.
+    pub(super) avoids_bursts: bool,
     last_grant: Instant,
     next_grant: Instant,
     /// The device counts as busy with commits until this instant.
@@ -104,6 +112,7 @@ impl DiskScheduler {
             zeros_are_next: false,
             rests: Vec::new(),
             log_credit: 0,
+            even_credit: EVEN_KEPT_BYTES_MAX,
             maintenance_credit: 0,
             earned_bytes: 0,
             earned_credit: 0,
@@ -113,6 +122,7 @@ impl DiskScheduler {
             target_allowance: None,
             other_jobs: 0,
             saving_gap: None,
+            avoids_bursts: false,
             last_grant: Instant::new(0),
             next_grant: Instant::new(0),
             busy_until: Instant::new(0),
@@ -172,6 +182,10 @@ impl DiskScheduler {
             let micros = now.since(self.last_grant).min(IDLE).as_micros() as u64;
             (micros.saturating_mul(rate) / 1_000_000) as usize
         };
+        if self.avoids_bursts {
+            let bytes = at_rate(EVEN_BYTES_PER_SECOND) + LOG_CREDIT_PER_BYTE * committed_bytes;
+            self.even_credit = self.even_credit.min(EVEN_KEPT_BYTES_MAX) + bytes as i64;
+        }
         let shared = |floor: u64| floor.min(DISK_FLOOR / (u64::from(self.other_jobs) + 1));
         if let Some(rate) = self.lowest_allowance().map(NonZeroU64::get) {
             let allowed = at_rate(if rate > SHARD_FLOOR { rate } else { shared(rate) });
@@ -216,6 +230,7 @@ impl DiskScheduler {
             }
         }
         while self.log_credit > 0
+            && (!self.avoids_bursts || self.even_credit > 0)
             && let Some((class, mut request)) = self.next_of_log()
         {
             let bytes_max = (self.log_credit as usize).next_multiple_of(self.piece_bytes);
@@ -223,6 +238,11 @@ impl DiskScheduler {
             if self.saving_gap.is_none() {
                 self.rests.extend(split(&mut request, bytes_max).map(|rest| (class, rest)));
                 least = 0;
+            }
+            if self.avoids_bursts
+                && let DiskOp::Write { bytes, .. } = &request.op
+            {
+                self.even_credit -= bytes.len() as i64;
             }
             self.log_credit -= self.cost(&request.op).max(least) as i64;
             out.push(request);
@@ -309,7 +329,7 @@ fn split(request: &mut DiskRequest, bytes_max: usize) -> Option<DiskRequest> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::io::{AnsweringDisk, DiskDone, FileHandle, FileName, OpenMode};
+    use crate::io::{AnsweringDisk, Buffer, DiskDone, FileHandle, FileName, OpenMode};
 
     const MIB: usize = 1 << 20;
 
@@ -360,6 +380,30 @@ mod tests {
             scheduler.release(&mut released);
         }
         assert!((60..=65).contains(&(released.len() / 4)), "{} MiB", released.len() / 4);
+    }
+
+    #[test]
+    fn a_checkpoint_follows_the_load_while_the_disk_is_short_of_operations() {
+        let written_mib = |commit_bytes: usize| {
+            let (mut scheduler, mut released) = (DiskScheduler::new(MIB / 4), Vec::new());
+            scheduler.saving_gap = Some(Duration::from_millis(4));
+            scheduler.avoids_bursts = true;
+            let (file, mut chunk) = (opened(), Buffer::with_capacity(MIB));
+            chunk.advance(MIB);
+            for token in 0..1000 {
+                let op =
+                    DiskOp::Write { file: file.clone(), position: 0, bytes: chunk.range(0..MIB) };
+                scheduler.hold(WorkClass::Segments, DiskRequest { owner: 0, token, op });
+            }
+            for now in (1..=250).map(|commit| Instant::new(commit * 4_000_000)) {
+                scheduler.committed(commit_bytes, now);
+                scheduler.tick(now, true, false);
+                scheduler.release(&mut released);
+            }
+            released.len()
+        };
+        assert!((13..=16).contains(&written_mib(5 * MIB / 250)));
+        assert!((103..=106).contains(&written_mib(50 * MIB / 250)));
     }
 
     #[test]

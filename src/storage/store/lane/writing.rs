@@ -502,10 +502,7 @@ impl Committer {
             let device = directories.device(lane.directory()).unwrap_or_default();
             let holds_maintenance = lane.scheduler().holds_maintenance();
             let pace = gauge(device, &DiskWork { holds_maintenance, ..lane.meter.take() });
-            lane.scheduler_mut().allowance = pace.maintenance_bytes_per_second;
-            lane.disk_pace = pace;
-            lane.scheduler_mut().saving_gap =
-                (pace.shortage == DiskShortage::Operations).then_some(pace.gap);
+            lane.follow(pace);
         }
     }
 

@@ -118,6 +118,45 @@ fn many_logs_on_a_disk_with_thousands_of_operations_are_packed_and_stay_so() {
 }
 
 #[test]
+fn a_light_load_of_small_commits_is_gathered_on_a_disk_that_runs_out_of_operations() {
+    for load in [5_000_000, 9_000_000, 15_000_000] {
+        let (mut disk, mut stalled_windows) = (ModelDisk::default(), 0);
+        for _ in 0..300 {
+            // The disk takes 300 commits in a window, and the clients send enough batches for 400.
+            let wanted = (WINDOW.as_micros() / disk.pace.gap.as_micros().max(500)) as u64;
+            let commits = wanted.min(300);
+            let wait = if wanted > commits { WINDOW / 4 } else { Duration::ZERO };
+            let work = DiskWork {
+                operations: 2 * commits,
+                commits,
+                rounds: commits as u32,
+                log_bytes: load / 5 + 4000 * commits,
+                waited: [wait; 2],
+                longest_wait: wait / 2,
+                ..DiskWork::default()
+            };
+            disk.report(WINDOW, &work);
+            stalled_windows += u32::from(wanted > commits);
+        }
+        assert!(stalled_windows <= 20, "{load} B/s: {stalled_windows} of 300 windows stalled");
+        // Rare stalls of a disk that has recovered keep the gap open, but not the shortage.
+        for window in 0..600 {
+            let wait = if window % 10 == 0 { WINDOW / 4 } else { Duration::ZERO };
+            let (log_bytes, segment_bytes) = (load / 5, load / 5);
+            let work = DiskWork {
+                operations: 200,
+                rounds: 100,
+                log_bytes,
+                segment_bytes,
+                ..DiskWork::default()
+            };
+            disk.report(WINDOW, &DiskWork { waited: [wait; 2], longest_wait: wait, ..work });
+        }
+        assert_eq!(disk.pace.shortage, Nothing);
+    }
+}
+
+#[test]
 fn a_limit_in_bytes_is_rarely_tested_again() {
     let mut disk = ModelDisk { has_many_logs: true, ..ModelDisk::default() };
     assert!(disk.run(3, FULL_SPEED, (60_000, 3000), Operations) > 0);

@@ -122,6 +122,7 @@ pub(super) struct Files {
     /// Moving average of the commits' sizes.
     mean_commit_bytes: u64,
     zeros: MemoryRange,
+    pub(super) skips_zeros: bool,
 }
 
 fn small_commit_bytes(limits: &WalLimits) -> u64 {
@@ -167,6 +168,7 @@ impl Files {
             next_generation: 1,
             mean_commit_bytes: 0,
             zeros: zeros.range(0..zeros_bytes),
+            skips_zeros: false,
         }
     }
 
@@ -548,7 +550,8 @@ impl Files {
             return;
         }
         let (position, len) = (preparing.written, preparing.bytes - preparing.written);
-        let (kind, op) = match self.mean_commit_bytes > small_commit_bytes(&self.limits) {
+        let has_large_commits = self.mean_commit_bytes > small_commit_bytes(&self.limits);
+        let (kind, op) = match has_large_commits || self.skips_zeros {
             true => (TokenKind::Allocate, DiskOp::Allocate { file, position, len }),
             false => (TokenKind::Zero, DiskOp::Write { file, position, bytes: self.zeros.clone() }),
         };
@@ -723,7 +726,8 @@ mod tests {
         let mut world = World { files: Files::new(FileName::new("wal"), &limits), ..World::new() };
         let mut length: u64 = world.prepare().iter().sum();
         assert_eq!(world.zeroed_bytes, length);
-        for (commit, is_zeroed) in [(4, true), (20, false), (128, false), (12, true)] {
+        for (commit, is_zeroed) in [(4, true), (20, false), (128, false), (12, true), (8, false)] {
+            world.files.skips_zeros = commit == 8;
             world.fill_with(commit * KIB);
             // A single large commit changes nothing. It takes the reserve, as carried blocks do.
             let place = world.files.reserve(256 * KIB, Urgency::MakesRoom).unwrap();
