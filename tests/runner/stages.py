@@ -92,7 +92,6 @@ LONG = [
         tests/packaging/layer production openssh-server prometheus
         tests/packaging/run released production
     """, INSTALLED, ("build", "replay"), root_for=NAMESPACES),
-    # It runs alone, because it ends with a measurement.
     Stage("long_chaos", FOREGROUND, """
         # The last release without clusters, and the first one with them.
         MILLSTREAM_RELEASED=$(tests/released/build 9e93ce5)
@@ -104,8 +103,10 @@ LONG = [
         tests/chaos/object-stores seaweedfs kafka
         tests/chaos/run long --jobs 2
         tests/chaos/run kills partitions reassignment --jobs 1 --data "${TMPDIR:-/tmp}"
-        tests/chaos/figures "$MILLSTREAM" kill --rounds 200
-    """, (*INSTALLED, "build"), ("planted", "long_simulation", "replay", "production"), root_for=NAMESPACES),
+    """, (*INSTALLED, "build"), ("planted", "replay", "production"), root_for=NAMESPACES),
+    # It runs alone, because it is a measurement.
+    Stage("long_kills", FOREGROUND, 'tests/chaos/figures "$MILLSTREAM" kill --rounds 200', INSTALLED,
+          ("build", "planted", "long_simulation", "replay", "production", "long_chaos"), root_for=NAMESPACES),
 ]
 # Not part of CI, where a rare old fault would refuse an unrelated change.
 FRESH = Stage("fresh", BACKGROUND, "tests/simulate --fresh --seconds 600")
