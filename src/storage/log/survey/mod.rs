@@ -15,7 +15,7 @@ use crate::io::{
     BLOCK_BYTES, DirectoryEntry, DiskDone, DiskError, DiskOp, DiskResult, EntryKind, FileHandle,
     FileName, MemoryRange, OpenMode,
 };
-use crate::record::{Batch, BatchHeader, Batches, BatchesEnd};
+use crate::record::{Batch, BatchHeader, Batches, BatchesEnd, HEADER_BYTES};
 use crate::types::{Offset, Position, Timestamp, Uuid};
 
 /// Name of the file that an operator creates in a partition's directory to abandon its data.
@@ -129,7 +129,7 @@ pub struct LogSurvey {
     /// if unacknowledged batches lead up to it.
     follows_tail: bool,
     /// Set once a batch in the checkpoint's segment matches the checkpoint's first or largest
-    /// timestamp, which identifies the segment as this broker's.
+    /// timestamp, or the write-ahead log. That identifies the segment as this broker's.
     is_recognized: bool,
     /// Set if the segment's first batch has a timestamp, so the checkpoint should have one too.
     has_timestamps: bool,
@@ -342,6 +342,7 @@ impl LogSurvey {
         if is_relied_on {
             self.is_recognized |= self.is_named_timestamp(header.max_timestamp);
             self.has_timestamps |= is_first && header.max_timestamp.get() >= 0;
+            self.is_recognized |= self.is_unrecognized() && self.has_logged_header(at, batch);
         }
         // After a crash, compare only the first batch with the write-ahead log. Later batches may
         // differ harmlessly, as unacknowledged writes left by an earlier crash.
@@ -394,6 +395,16 @@ impl LogSurvey {
     /// only in the write-ahead log.
     fn is_unrecognized(&self) -> bool {
         self.has_timestamps && self.checkpoint.first_timestamp.is_some() && !self.is_recognized
+    }
+
+    /// Whether the write-ahead log has this batch's header, and thus its checksum, for this place.
+    fn has_logged_header(&self, at: Place, batch: &Batch<'_>) -> bool {
+        self.logged.range(Place { position: Position::ZERO, ..at }..=at).rev().any(
+            |(place, logged)| {
+                let rest = logged.get((at.position.get() - place.position.get()) as usize..);
+                rest.is_some_and(|it| it.starts_with(&batch.bytes()[..HEADER_BYTES]))
+            },
+        )
     }
 
     /// Whether the write-ahead log has different bytes for this place.

@@ -150,6 +150,18 @@ fn damage_and_an_imprecise_checkpoint_are_no_evidence() {
 }
 
 #[test]
+fn a_logged_batch_identifies_a_segment_that_ends_with_the_leftovers_of_an_earlier_crash() {
+    let imprecise =
+        LogCheckpoint { first_timestamp: Some(Timestamp::new(OWN + 2)), ..checkpoint(1) };
+    let with = |clock| {
+        let bytes = [batches(0..2, clock), batches(2..3, OTHER)].concat();
+        survey(imprecise, Unacknowledged, &[(name(0), bytes)])
+    };
+    assert_eq!(with(OWN), Finding::Fits);
+    assert_eq!(with(OTHER), Finding::Misfit(Misfit::Replaced(Offset::ZERO)));
+}
+
+#[test]
 fn another_topic_id_counts_unless_the_records_are_the_brokers() {
     let found = Uuid::from_halves(8, 8);
     let with = |synced, clock| {
