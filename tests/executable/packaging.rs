@@ -268,7 +268,8 @@ fn a_pod_is_probed_where_the_broker_answers_and_keeps_its_data() {
     assert_eq!(resolved.settings.cluster.unwrap().bootstrap_servers.len(), 3);
 }
 
-/// The manifests in the subdirectories of `directory`, outside hidden directories and builds.
+/// The manifests in the subdirectories of `directory`, outside hidden directories, builds, and the
+/// data of a broker that another user has run here.
 fn manifests_below(directory: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(directory).unwrap().map(Result::unwrap) {
@@ -276,6 +277,7 @@ fn manifests_below(directory: &Path) -> Vec<PathBuf> {
         let is_build = name == "target" || path.join("CACHEDIR.TAG").exists();
         if entry.file_type().unwrap().is_dir()
             && !is_build
+            && name != "millstream-data"
             && !name.to_string_lossy().starts_with('.')
         {
             found.extend(Some(path.join("Cargo.toml")).filter(|it| it.exists()));
