@@ -10,7 +10,7 @@ use crate::client::transactional::succeeded;
 use crate::protocol::messages::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use crate::protocol::{Array, ErrorCode};
 use crate::record::Batches;
-use crate::types::TopicPartition;
+use crate::types::{Offset, TopicPartition};
 
 const VERSION: i16 = 15;
 const READ_COMMITTED: i8 = 1;
@@ -72,7 +72,10 @@ impl Script for CopyReader {
         }
         *position =
             Batches::new(batches).last().map_or(*position, |it| it.header().next_offset().get());
-        if *position >= data.last_stable_offset {
+        // A gap may reach up to an open transaction, so that no stable batch is left.
+        let next = view.model.site.history(*id).log().since(Offset::new(*position)).first();
+        let unread = next.map_or(*position, |it| it.header.base_offset.get().max(*position));
+        if unread >= data.last_stable_offset {
             self.left.pop();
         }
         Ok(())
