@@ -14,6 +14,7 @@ pub(super) struct SegmentIndexer {
     times: TimeIndex,
     bytes_since_entry: u64,
     largest: Option<(Timestamp, Offset)>,
+    pub(super) first_timestamp: Option<Timestamp>,
 }
 
 /// The state of the active segment's indexes at a batch boundary.
@@ -41,7 +42,8 @@ impl SegmentIndexer {
     pub(super) fn at(active: &Active, mark: IndexMark) -> Self {
         let IndexMark { position, time_entries, bytes_since_entry, largest } = mark;
         let (offsets, times) = (active.offsets.before(position), active.times.prefix(time_entries));
-        Self { position, offsets, times, bytes_since_entry, largest }
+        let first_timestamp = largest.and(active.first_timestamp());
+        Self { position, offsets, times, bytes_since_entry, largest, first_timestamp }
     }
 
     pub(super) fn add(&mut self, header: &BatchHeader, base: Offset, settings: &LogSettings) {
@@ -49,6 +51,7 @@ impl SegmentIndexer {
         let timestamp = header.max_timestamp;
         if timestamp.get() >= 0 && self.largest.is_none_or(|(largest, _)| timestamp > largest) {
             self.largest = Some((timestamp, header.last_offset()));
+            self.first_timestamp.get_or_insert(timestamp);
         }
         if self.bytes_since_entry > settings.index_interval_bytes {
             self.offsets.push(base, header.last_offset(), self.position);

@@ -110,7 +110,10 @@ impl Log {
         self.awaits_first_commit = false;
         let mut steps = VecDeque::from([FileStep::List]);
         if size > Position::ZERO {
+            let first_timestamp = indexer.first_timestamp;
             let (mut segment, indexes) = indexer.finish(base, self.end_offset, size);
+            // A restart resumes this segment, and later ones recognize it by this timestamp.
+            segment.first_timestamp = Some(first_timestamp);
             segment.aborted = Some(aborted.clone());
             self.sealed.push_back(segment);
             steps.extend([FileStep::Open, FileStep::SetLength, FileStep::Sync]);

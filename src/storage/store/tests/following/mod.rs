@@ -174,6 +174,20 @@ impl Follower {
         (end.offset.get(), batches)
     }
 
+    fn timestamp_at(&self, offset: i64) -> Timestamp {
+        Timestamp::new(self.now.timestamp.get() + offset)
+    }
+
+    /// A start recognizes the checkpoint's segment by the timestamp of its first batch.
+    fn check_first_timestamp(&self, content: &Content) {
+        let checkpoint = self.store.partition(self.store.slot(ID).unwrap()).log.checkpoint();
+        let base = checkpoint.synced.segment_base_offset;
+        if checkpoint.synced.position.get() > 0 && base >= checkpoint.start_offset {
+            let first = content.1.iter().find(|batch| batch.0 >= base.get()).unwrap();
+            assert_eq!(checkpoint.first_timestamp, Some(self.timestamp_at(first.0)));
+        }
+    }
+
     /// Appends the batches of one random fetch response. Returns the log's content after each
     /// batch.
     fn fetch(&mut self, slot: u32, mut content: Content) -> Vec<Content> {
@@ -183,7 +197,7 @@ impl Follower {
             let base_offset = Offset::new(content.0 + self.prng.below(3) as i64);
             let mut builder = BatchBuilder::new(BatchOptions { base_offset, ..Default::default() });
             let value = vec![self.prng.next_u64() as u8; self.prng.below(size_max) as usize];
-            let (timestamp, value) = (self.now.timestamp, Some(&value[..]));
+            let (timestamp, value) = (self.timestamp_at(base_offset.get()), Some(&value[..]));
             let key = self.prng.below(12).to_be_bytes();
             builder.append(&NewRecord { timestamp, key: Some(&key), value, headers: &[] }).unwrap();
             let mut batch = Vec::new();
@@ -275,6 +289,7 @@ fn run(seed: u64) {
             possible.contains(&content),
             "seed {seed}, change {change}: {content:?}, not {possible:?}"
         );
+        follower.check_first_timestamp(&content);
     }
 }
 
