@@ -2,7 +2,8 @@
 //!
 //! The first write to an allocated block also changes the file system's metadata, which delays a
 //! small commit. While commits are small, a new file is therefore filled with zeros. While they are
-//! large, it is only allocated: the zeros would double the log's writes, and fall behind it.
+//! large, it is only allocated: the zeros would double the log's writes, and fall behind it. A
+//! throttled disk gets no zeros either, since their burst would stall the commits.
 
 mod resizing;
 
