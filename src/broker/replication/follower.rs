@@ -1,5 +1,7 @@
 //! Decides how a follower's log changes in reaction to the leader's responses.
 
+use core::time::Duration;
+
 use super::{FetchPosition, OffsetLookup};
 use crate::log::LeaderEpochs;
 use crate::partition::Partition;
@@ -33,6 +35,19 @@ pub enum UnfitBatch {
     OldFormat,
     #[error("a batch is damaged: check the leader's disk")]
     Damaged,
+}
+
+/// A replica that had records at startup, and has not been in sync since.
+#[derive(Clone, Copy, Debug)]
+pub struct ReturningReplica {
+    /// A mirror writes the topic.
+    pub is_copy: bool,
+    pub is_compacted: bool,
+    /// A clean election can choose the replica, according to this node's image.
+    pub is_electable: bool,
+    pub leader_high_watermark: Offset,
+    pub newest_record_age: Option<Duration>,
+    pub delete_retention: Duration,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -154,10 +169,30 @@ impl<'a> FollowerLog<'a> {
         }
     }
 
+    /// Whether the leader may have compacted away tombstones or markers that this replica needs, so
+    /// that the replica must be copied again.
+    ///
+    /// Leaders keep tombstones and markers while a replica is out of sync, but that does not cover
+    /// a replica restored from a backup. Discarding such a replica is safe: it lacks committed
+    /// records, so no clean election relies on it.
+    pub fn may_miss_deletions(&self, replica: &ReturningReplica, batches: &[u8]) -> bool {
+        // A replica with all committed records may be in sync before its own image says so.
+        let is_relied_on = replica.is_electable || self.end >= replica.leader_high_watermark;
+        // A mirror copies gaps that are not committed yet, and gaps of topics without compaction.
+        if replica.is_copy && (is_relied_on || !replica.is_compacted) {
+            return false;
+        }
+        // A tombstone that this replica lacks is newer than the replica's newest record. If that
+        // record is within the retention time (halved for clock skew), no such tombstone has
+        // expired.
+        replica.newest_record_age.is_none_or(|age| age >= replica.delete_retention / 2)
+            && self.is_overtaken_by_compaction(batches)
+    }
+
     /// Whether `batches` skip offsets, which shows that the leader has compacted records that this
     /// follower has not fetched yet. The removed records may include tombstones and transaction
     /// markers that apply to records in the follower's log.
-    pub fn is_overtaken_by_compaction(&self, batches: &[u8]) -> bool {
+    fn is_overtaken_by_compaction(&self, batches: &[u8]) -> bool {
         let mut end = self.end;
         Batches::new(batches).any(|batch| {
             let header = batch.header();

@@ -23,7 +23,7 @@ pub use self::disks::{
     DiskWaits, DiskWatch, JudgeFacts, JudgeOutput, WaitMeter,
 };
 pub use self::fetcher::{FetcherCall, FetcherContext, FollowerStep, OffsetLookup, ReplicaFetcher};
-pub use self::follower::{FollowerLog, LogRepair, UnfitBatch};
+pub use self::follower::{FollowerLog, LogRepair, ReturningReplica, UnfitBatch};
 pub use self::in_sync::Leaderships;
 pub use self::leader::{FollowerWatcher, HandoverMode, LeaderFacts, LeaderPolicy, Leadership};
 pub use self::move_throttle::{MoveThrottle, MovingReplica};

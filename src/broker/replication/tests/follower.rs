@@ -1,5 +1,7 @@
 //! Tests of the fetcher's requests and of the effect of responses on the log.
 
+use core::time::Duration;
+
 use super::*;
 use crate::config::{BrokerSettings, Machine, Sources};
 use crate::log::{Chunks, LeaderEpochs, Log, LogDirectory, LogSettings};
@@ -192,6 +194,43 @@ fn a_compacted_log_that_loses_committed_records_is_copied_again() {
     assert_eq!(diverged(29), Some(LogRepair::BeginAnew(Offset::new(10))));
 }
 
+const RESTORED: ReturningReplica = ReturningReplica {
+    is_copy: false,
+    is_compacted: true,
+    is_electable: false,
+    leader_high_watermark: Offset::new(11),
+    newest_record_age: None,
+    delete_retention: Duration::from_secs(100),
+};
+
+/// Whether a log that ends at offset 10 is copied again when the next batch begins at 14.
+fn is_discarded_at_a_gap(replica: ReturningReplica) -> bool {
+    log(0, 10, &LeaderEpochs::default()).may_miss_deletions(&replica, &batch(14, 1))
+}
+
+#[test]
+fn a_copy_keeps_its_log_at_a_gap_if_an_election_may_rely_on_it_or_nothing_is_compacted() {
+    let copy = ReturningReplica { is_copy: true, ..RESTORED };
+    assert!(is_discarded_at_a_gap(copy));
+    for kept in [
+        ReturningReplica { leader_high_watermark: Offset::new(10), ..copy },
+        ReturningReplica { is_electable: true, ..copy },
+        ReturningReplica { is_compacted: false, ..copy },
+    ] {
+        assert!(!is_discarded_at_a_gap(kept), "{kept:?}");
+        assert!(is_discarded_at_a_gap(ReturningReplica { is_copy: false, ..kept }), "{kept:?}");
+    }
+}
+
+#[test]
+fn a_replica_keeps_its_log_at_a_gap_while_no_tombstone_can_have_expired() {
+    for (seconds, is_discarded) in [(49, false), (50, true)] {
+        let newest_record_age = Some(Duration::from_secs(seconds));
+        let replica = ReturningReplica { newest_record_age, ..RESTORED };
+        assert_eq!(is_discarded_at_a_gap(replica), is_discarded);
+    }
+}
+
 #[test]
 fn missing_batches_and_records_show_the_leaders_compaction() {
     let (epochs, mut thinned) = (LeaderEpochs::default(), batch(13, 1));
@@ -199,7 +238,7 @@ fn missing_batches_and_records_show_the_leaders_compaction() {
     thinned[60] -= 1;
     for (next, is_overtaken) in [(batch(13, 1), false), (batch(14, 1), true), (thinned, true)] {
         let batches = [batch(10, 1), next].concat();
-        assert_eq!(log(0, 10, &epochs).is_overtaken_by_compaction(&batches), is_overtaken);
+        assert_eq!(log(0, 10, &epochs).may_miss_deletions(&RESTORED, &batches), is_overtaken);
     }
 }
 
@@ -229,7 +268,7 @@ fn a_restarted_replica_does_not_go_by_its_high_watermark_unless_it_may_be_electe
     // Each batch begins a segment.
     let log = LogSettings {
         segment_bytes: 100,
-        segment_age_max: core::time::Duration::MAX,
+        segment_age_max: Duration::MAX,
         index_interval_bytes: 4096,
         index_bytes_max: 4096,
     };

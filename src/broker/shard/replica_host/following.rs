@@ -13,7 +13,7 @@ use crate::protocol::ErrorCode;
 use crate::replication::{
     AwaitedAppend, ExtraConnection, FetchRelay, FetchedOffsets, FollowerLog, FollowerStep,
     LogRepair, MoveThrottle, OffsetLookup, ReplicaFetcher, ReplicationFigures, ReplicationThrottle,
-    UnfitBatch,
+    ReturningReplica, UnfitBatch,
 };
 use crate::shard::Effects;
 use crate::store::Store;
@@ -352,12 +352,6 @@ impl FetcherHost<'_> {
         self.fetcher.progressed(id);
     }
 
-    /// Whether the leader may have compacted away tombstones or markers that this replica needs, so
-    /// that the replica must be copied again.
-    ///
-    /// Leaders keep tombstones and markers while a replica is out of sync, but that does not cover
-    /// a replica restored from a backup. Discarding such a replica is safe: it lacks committed
-    /// records, so no clean election relies on it.
     fn may_miss_deletions(&mut self, slot: u32, batches: &[u8], committed: Offset) -> bool {
         let partition = self.service.partition_mut(slot);
         partition.replica.is_current |= partition.log.start_offset() == partition.end().offset;
@@ -365,23 +359,18 @@ impl FetcherHost<'_> {
             return false;
         }
         let partition = self.service.partition(slot);
-        // A mirror copies gaps that are not committed yet, and gaps of topics without compaction.
-        // A replica with all committed records may be in sync before its own image says so.
-        if self.view.topics.by_id(partition.id.topic).is_some_and(|it| it.settings.mirror.is_some())
-            && (partition.end().offset >= committed
-                || self.is_electable(partition.id)
-                || !partition.settings.cleanup.compact)
-        {
-            return false;
-        }
-        // A tombstone that this replica lacks is newer than the replica's newest record. If that
-        // record is within the retention time (halved for clock skew), no such tombstone has
-        // expired.
-        let age_max = partition.settings.cleanup.delete_retention / 2;
-        let is_recent = partition.log.checkpoint_to_come().largest.is_some_and(|(newest, _)| {
-            Duration::from_millis(self.now.timestamp.get().abs_diff(newest.get())) < age_max
-        });
-        !is_recent && self.log(slot).is_overtaken_by_compaction(batches)
+        let topic = self.view.topics.by_id(partition.id.topic);
+        let newest = partition.log.checkpoint_to_come().largest;
+        let replica = ReturningReplica {
+            is_copy: topic.is_some_and(|it| it.settings.mirror.is_some()),
+            is_compacted: partition.settings.cleanup.compact,
+            is_electable: self.is_electable(partition.id),
+            leader_high_watermark: committed,
+            newest_record_age: newest
+                .map(|(at, _)| Duration::from_millis(self.now.timestamp.get().abs_diff(at.get()))),
+            delete_retention: partition.settings.cleanup.delete_retention,
+        };
+        self.log(slot).may_miss_deletions(&replica, batches)
     }
 
     fn copy_again(&mut self, id: TopicPartition, slot: u32) {
