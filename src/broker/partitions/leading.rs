@@ -329,6 +329,12 @@ impl Partitions<'_> {
         if !(partition.log.start_offset()..=partition.end().offset).contains(&position.offset) {
             return Err(AskError::OffsetOutOfRange(bounds(partition)));
         }
+        if position.offset == partition.log.start_offset()
+            && let Some(end) = leadership.divergence(position)
+        {
+            let (bounds, epoch) = (bounds(partition), position.last_epoch);
+            return Err(AskError::Diverging { bounds, epoch, end });
+        }
         Ok(FollowerId { broker_epoch, ..*follower })
     }
 

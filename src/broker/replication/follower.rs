@@ -117,6 +117,15 @@ impl<'a> FollowerLog<'a> {
         self.cut_at(if at <= leader_start { at.min(self.high_watermark) } else { at })
     }
 
+    /// Whether the log ends at `leader_start` with uncommitted records of an earlier leader. The
+    /// leader cannot compare them, and so reports no divergence. If their producers kept their
+    /// state, a retry would be acknowledged as a duplicate and be lost.
+    pub fn is_unconfirmed(&self, leader_start: Offset) -> bool {
+        leader_start >= self.end
+            && self.high_watermark < self.end
+            && self.epochs.latest() < Some(self.leader_epoch)
+    }
+
     fn cut_at(&self, offset: Offset) -> Option<LogRepair> {
         match offset {
             _ if offset < Offset::ZERO => None,

@@ -308,6 +308,13 @@ impl Leadership {
         awaited.min_by_key(|it| it.log_end).map(|it| it.id.node)
     }
 
+    /// Returns the start of this epoch, if the follower has records of an earlier epoch after it.
+    /// The log cannot show that once it has deleted the epoch's first records.
+    pub fn divergence(&self, position: &FetchPosition) -> Option<Offset> {
+        let is_earlier = (LeaderEpoch::new(0)..self.epoch).contains(&position.last_epoch);
+        (is_earlier && position.offset > self.epoch_start).then_some(self.epoch_start)
+    }
+
     /// Records a follower's fetch. The position must lie within the leader's log.
     pub fn fetched(&mut self, facts: &LeaderFacts<'_>, id: FollowerId, position: &FetchPosition) {
         let Some(follower) = self.followers.iter_mut().find(|it| it.id.node == id.node) else {

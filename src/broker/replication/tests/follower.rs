@@ -151,6 +151,17 @@ fn uncommitted_records_that_the_leader_cannot_compare_are_dropped() {
     assert_eq!([repair(15, 15), repair(14, 14)], [Some(LogRepair::Truncate(at)); 2]);
 }
 
+#[test]
+fn an_earlier_leaders_uncommitted_records_that_end_at_the_leaders_log_start_are_unconfirmed() {
+    let check = |epoch, committed, leader_start| {
+        let epochs = [(LeaderEpoch::new(epoch), Offset::ZERO)].into_iter().collect();
+        let log = FollowerLog { high_watermark: Offset::new(committed), ..log(0, 15, &epochs) };
+        log.is_unconfirmed(Offset::new(leader_start))
+    };
+    assert!(check(8, 13, 15));
+    assert_eq!([check(9, 13, 15), check(8, 15, 15), check(8, 13, 14)], [false; 3]);
+}
+
 /// A batch of three records.
 fn batch(base: i64, epoch: i32) -> Vec<u8> {
     let (base_offset, leader_epoch) = (Offset::new(base), LeaderEpoch::new(epoch));

@@ -425,3 +425,15 @@ fn a_hung_leader_is_trapped_once_the_controller_refuses_its_handover() {
         assert_eq!(is_trapped(&led), disk == Hung);
     }
 }
+
+#[test]
+fn records_of_an_earlier_epoch_after_the_election_diverge() {
+    let state = PartitionState { leader_epoch: LeaderEpoch::new(2), ..state(0, &[1]) };
+    let leadership = Leadership::new(at(0), &state, Offset::new(10));
+    let divergence = |epoch, offset| {
+        let last_epoch = LeaderEpoch::new(epoch);
+        leadership.divergence(&FetchPosition { last_epoch, ..position(offset) })
+    };
+    assert_eq!(divergence(1, 11), Some(Offset::new(10)));
+    assert_eq!([divergence(1, 10), divergence(2, 11), divergence(-1, 11)], [None; 3]);
+}

@@ -307,6 +307,11 @@ impl FetcherHost<'_> {
         response_bytes: usize,
     ) {
         let (start, end) = (data.log_start, data.high_watermark);
+        if start >= self.service.partition(slot).end().offset
+            && let Some(repair) = self.drop_unconfirmed(id, slot, start)
+        {
+            return self.repair(id, slot, repair);
+        }
         self.fetcher.set_committed(id, start..end);
         let log = &self.service.partition(slot).log;
         if log.start_offset() == log.end_offset() && !records.is_empty() && self.skips(id, slot) {
@@ -350,6 +355,17 @@ impl FetcherHost<'_> {
             self.moves.charge(self.now.instant, replica, offsets.max(1), batches.len() as u64);
         }
         self.fetcher.progressed(id);
+    }
+
+    #[cold]
+    fn drop_unconfirmed(&self, id: TopicPartition, slot: u32, start: Offset) -> Option<LogRepair> {
+        let log = Some(self.log(slot)).filter(|log| log.is_unconfirmed(start))?;
+        match self.service.partition(slot).settings.tiering.is_on() {
+            // The next fetch is then out of range, which restores the producers from the bucket.
+            true => (!self.is_electable(id)).then_some(LogRepair::Truncate(log.high_watermark)),
+            // The log end stays, because the replica may be in sync.
+            false => Some(LogRepair::BeginAnew(log.end)),
+        }
     }
 
     fn may_miss_deletions(&mut self, slot: u32, batches: &[u8], committed: Offset) -> bool {
