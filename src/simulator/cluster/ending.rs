@@ -58,7 +58,7 @@ impl ClusterWorld<'_> {
     pub(super) fn check_expectation(&mut self) {
         let (expectation, mut deadline) = self.expected.expect("a check is planned only for one");
         let result = match expectation {
-            Expectation::OutOfSync(node, _) => self.check_out_of_sync(node),
+            Expectation::OutOfSync(node, _) => self.check_out_of_sync(node, &mut deadline),
             Expectation::GivenWay(_) | Expectation::DiskEpisode => Ok(()),
             Expectation::HealthBefore(fault) if fault.kind.loses_data() => {
                 self.check_health().and_then(|()| self.check_sessions())
@@ -115,8 +115,10 @@ impl ClusterWorld<'_> {
         Ok(())
     }
 
-    fn check_out_of_sync(&self, node: usize) -> Result<(), String> {
+    /// An idle partition may begin to lag at any time, so `deadline` follows the oldest lag.
+    fn check_out_of_sync(&mut self, node: usize, deadline: &mut u64) -> Result<(), String> {
         let image = self.model.image().ok_or("no metadata is committed")?;
+        let mut lagging = Vec::new();
         for (id, state) in partitions_in(&image) {
             let end = |node: usize| Some(self.nodes[node].replica(id)?.end().offset);
             let lags = end(node) < node_index(state.leader).and_then(end);
@@ -124,11 +126,14 @@ impl ClusterWorld<'_> {
                 && !self.nodes[node].is_transferring(id)
                 && state.in_sync_replicas.contains(&node_id(node))
             {
-                let (node, name) = (node_id(node), self.name_of(id));
-                return Err(format!("node {node} cannot fetch {name}, and stays in sync"));
+                lagging.push((*self.seen.lagging_since.get(&id).unwrap_or(&self.now), id));
             }
         }
-        Ok(())
+        self.seen.lagging_since = lagging.iter().map(|&(since, id)| (id, since)).collect();
+        let Some((since, id)) = lagging.into_iter().min() else { return Ok(()) };
+        *deadline = since + healed::OUT_OF_SYNC_WITHIN_NANOS;
+        let (node, name) = (node_id(node), self.name_of(id));
+        Err(format!("node {node} cannot fetch {name}, and stays in sync"))
     }
 
     pub(super) fn in_sync_min(&self, image: &Image, id: TopicPartition) -> usize {

@@ -45,6 +45,8 @@ pub(super) struct Observations {
     pub(super) last_move_at: u64,
     /// When a check last found the cluster healthy, and that a consumer had got a record.
     pub(super) last_read_at: u64,
+    /// When a check first found an in-sync replica lagging on the node that cannot fetch.
+    pub(super) lagging_since: BTreeMap<TopicPartition, u64>,
 }
 
 impl ClusterWorld<'_> {
