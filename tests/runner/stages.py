@@ -77,9 +77,10 @@ LONG = [
     Stage("planted", BACKGROUND, "tests/simulate --planted all", after=(*BUILT, "install")),
     Stage("long_simulation", BACKGROUND, f"""
         GROUPS_SEEDS=200 {RUST_TESTS} run library groups::random_
-        tests/simulate --from 1000001 --seeds 10000
+        # Clusters come first, because their seeds fail most often.
         tests/simulate --from 2000001 --seeds 3000
         tests/simulate --from 2000000001 --seeds 300
+        tests/simulate --from 1000001 --seeds 10000
     """, ("build",), ("planted",)),
     Stage("replay", FOREGROUND, """
         tests/guest/replay "$MILLSTREAM"
