@@ -138,7 +138,9 @@ impl Scrubber {
     }
 
     pub(crate) fn suspect(&mut self, id: TopicPartition, offset: Offset) {
-        if self.suspects.len() < SUSPECTS_MAX && !self.suspects.contains(&(id, offset)) {
+        // While scrubbing is off, a suspicion would never end, and would tie the partition to its core.
+        let is_on = self.bytes_per_second > 0;
+        if is_on && self.suspects.len() < SUSPECTS_MAX && !self.suspects.contains(&(id, offset)) {
             self.suspects.push_back((id, offset));
         }
     }

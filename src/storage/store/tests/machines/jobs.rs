@@ -64,13 +64,16 @@ fn compaction_gives_way_to_a_truncation_and_claims_the_segments() {
 }
 
 #[test]
-fn the_third_cold_read_of_one_offset_raises_a_suspicion() {
-    let (mut it, mut scrubber) = (Inputs::new(), Scrubber::default());
-    for offset in [4, 4, 5, 5, 5] {
-        assert!(!scrubber.is_repairing(it.id));
-        scrubber.note_cold_read(SLOT, Offset::new(offset), &mut it.table);
+fn the_third_cold_read_of_one_offset_raises_a_suspicion_unless_scrubbing_is_off() {
+    for bytes_per_second in [0, 1] {
+        let (mut it, mut scrubber) = (Inputs::new(), Scrubber::default());
+        scrubber.begin(it.now.instant, bytes_per_second, core::time::Duration::from_secs(1));
+        for offset in [4, 4, 5, 5, 5] {
+            assert!(!scrubber.is_repairing(it.id));
+            scrubber.note_cold_read(SLOT, Offset::new(offset), &mut it.table);
+        }
+        assert_eq!(scrubber.is_repairing(it.id), bytes_per_second > 0);
     }
-    assert!(scrubber.is_repairing(it.id));
 }
 
 #[test]
