@@ -68,7 +68,7 @@ impl Failures {
     /// Notes the end of a request. A conflict is the answer of a store that works.
     pub(crate) fn note(&mut self, kind: RequestKind, error: Option<&BucketError>, now: Instant) {
         let earlier = self.failing.remove(&kind);
-        let Some(BucketError::Failed(error)) = error else {
+        let Some(BucketError::Failed(error) | BucketError::LocalDamage(_, error)) = error else {
             return self.failing.retain(|_, (_, latest)| now - *latest < self.forgotten_after);
         };
         if self.failing.len() == KINDS_MAX {

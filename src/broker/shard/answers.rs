@@ -200,8 +200,8 @@ impl Shard {
             StoreEvent::TransferDurable(id, source) => {
                 self.effects.send_balance(source, BalanceMessage::Durable(id))
             }
-            StoreEvent::WantsCopy { id, offset, attempt } => {
-                self.replica_host().ask_for_copy(now, id, offset, attempt)
+            StoreEvent::WantsCopy { id, offsets, attempt } => {
+                self.replica_host().ask_for_copy(now, id, offsets, attempt)
             }
             StoreEvent::Stopped => self.store_stopped(now),
         }

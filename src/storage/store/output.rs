@@ -46,9 +46,10 @@ pub enum StoreEvent {
     /// The partition was transferred from this shard, and recovery no longer needs that shard's
     /// write-ahead log for it. Notify that shard.
     TransferDurable(TopicPartition, ShardId),
-    /// A batch is damaged. Fetch another replica's batches from `offset` on and pass them to
-    /// `Store::copy_arrived`.
-    WantsCopy { id: TopicPartition, offset: Offset, attempt: u32 },
+    /// A batch is damaged. Fetch another replica's batches from one of `offsets` on and pass them to
+    /// `Store::copy_arrived`. The two differ if the damage begins before the local log start: only
+    /// the bucket has the second, and only a leader serves it.
+    WantsCopy { id: TopicPartition, offsets: [Offset; 2], attempt: u32 },
     /// A log directory has failed, and its partitions are offline.
     DirectoryFailed(LogDirectory, DiskError),
     /// Shutdown is complete: everything is on disk.

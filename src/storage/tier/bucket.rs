@@ -9,6 +9,7 @@ use super::{ManifestDone, ManifestOp, SegmentUpload, UploadedSegment};
 use crate::io::MemoryRange;
 use crate::log::Parts;
 use crate::record::crc32c;
+use crate::types::Offset;
 
 /// Identifies one content of an object, as an ETag does.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -164,6 +165,8 @@ pub enum BucketDone {
 pub enum BucketError {
     /// The precondition does not hold. After a retry, the write's own first attempt may be the cause.
     Conflict,
+    /// The file of an upload is damaged or unreadable at this offset, or soon after it.
+    LocalDamage(Offset, String),
     /// Any other failure, described for the operator.
     Failed(String),
 }
@@ -172,7 +175,7 @@ impl fmt::Display for BucketError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Conflict => f.write_str("another writer has changed the object"),
-            Self::Failed(problem) => f.write_str(problem),
+            Self::LocalDamage(_, problem) | Self::Failed(problem) => f.write_str(problem),
         }
     }
 }

@@ -15,6 +15,7 @@ mod purge;
 mod reader;
 mod repair;
 mod schemas;
+mod segment_walk;
 mod survey;
 mod upload;
 mod uploaded_end;

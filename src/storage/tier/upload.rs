@@ -4,17 +4,15 @@
 use core::ops::Range;
 
 use super::meta::CHUNK_BYTES;
+use super::segment_walk::SegmentWalk;
 use super::{
     BucketError, ObjectStore, ObjectWriter, PartitionKeys, Precondition, RemoteSegment,
     SegmentMeta, SegmentName,
 };
 use crate::io::FileName;
 use crate::log::{AbortedTransaction, LeaderEpochs, RemoteIndexer};
-use crate::record::{Batch, Batches, BatchesEnd, Crc32c};
+use crate::record::{Batch, Crc32c};
 use crate::types::{LeaderEpoch, Offset, Position, Timestamp};
-
-/// Bytes per read of the segment. Small reads keep commits on the same disk from waiting long.
-const WINDOW_BYTES: u64 = 256 << 10;
 
 #[derive(Debug)]
 pub struct SegmentUpload {
@@ -133,40 +131,12 @@ pub fn upload(
     source: &mut dyn SegmentSource,
     order: &SegmentUpload,
 ) -> Result<UploadedSegment, BucketError> {
-    let (file, size) = (&order.log_file, order.log_file_bytes);
-    let damaged = |at: u64| BucketError::Failed(format!("{file} is damaged at byte {at}"));
-    let (mut window, mut read) = (Vec::new(), 0);
-    let (mut object, mut next) = (None::<GrowingObject<'_>>, Offset::ZERO);
-    while read < size {
-        let (window_start, end) = (read - window.len() as u64, size.min(read + WINDOW_BYTES));
-        let unreadable = |why| BucketError::Failed(format!("{file} cannot be read: {why}"));
-        source.read(read..end, &mut window).map_err(unreadable)?;
-        read = end;
-        let (mut batches, mut position) = (Batches::new(&window), window_start);
-        for batch in batches.by_ref() {
-            // The checksum does not cover the base offset.
-            let header = batch.header();
-            let base = object.as_ref().map_or(header.base_offset, |it| it.segment.name.base_offset);
-            let is_in_place = (next..order.offsets.end).contains(&header.base_offset)
-                && (header.base_offset..order.offsets.end).contains(&header.last_offset())
-                && header.last_offset().get() - base.get() <= i64::from(u32::MAX);
-            if !is_in_place || !batch.checksum_holds() {
-                return Err(damaged(position));
-            }
-            (next, position) = (header.next_offset(), position + batch.bytes().len() as u64);
-            if next > order.offsets.start && object.is_none() {
-                object = Some(GrowingObject::begin(store, order, &batch)?);
-            }
-            object.as_mut().map_or(Ok(()), |object| object.add(&batch))?;
-        }
-        match batches.end() {
-            Some(BatchesEnd::Exact) => {}
-            Some(BatchesEnd::Partial { bytes_needed })
-                if position + bytes_needed as u64 <= size => {}
-            _ => return Err(damaged(position)),
-        }
-        window.drain(..(position - window_start) as usize);
-    }
+    let mut object = None;
+    let walk = SegmentWalk::new(&order.log_file, order.log_file_bytes, order.offsets.clone());
+    walk.run(source, &mut |batch| match &mut object {
+        None => object.insert(GrowingObject::begin(store, order, batch)?).add(batch),
+        Some(object) => object.add(batch),
+    })?;
     let finish =
         |it: GrowingObject<'_>| it.finish(store, order, source.snapshot().unwrap_or_default());
     let (segment, epochs) = object.map(finish).transpose()?.unzip();

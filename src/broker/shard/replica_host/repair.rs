@@ -22,25 +22,19 @@ impl ReplicaHost<'_> {
         &mut self,
         now: Now,
         id: TopicPartition,
-        offset: Offset,
+        offsets: [Offset; 2],
         attempt: u32,
     ) {
         let source = self.view.image.partition(id).and_then(|state| {
             let mut others =
                 state.in_sync_replicas.iter().filter(|it| **it != self.view.identity.node);
-            let index = (attempt as usize).checked_rem(others.clone().count())?;
-            Some((*others.nth(index)?, state.leader_epoch))
+            let (attempt, count) = (attempt as usize, others.clone().count());
+            let offset = offsets[attempt.checked_div(count)? % offsets.len()];
+            Some((*others.nth(attempt % count)?, fetch_copy(id, state.leader_epoch, offset)))
         });
-        let source = source.and_then(|(id, epoch)| Some((self.caller().broker_peer(id)?, epoch)));
-        let Some((peer, epoch)) = source else { return self.service.store_mut().copy_arrived(&[]) };
-        self.caller().call_peer(
-            now,
-            Lane::Repair,
-            peer,
-            fetch_copy(id, epoch, offset),
-            COPY_TIMEOUT,
-            0,
-        );
+        let source = source.and_then(|(id, call)| Some((self.caller().broker_peer(id)?, call)));
+        let Some((peer, call)) = source else { return self.service.store_mut().copy_arrived(&[]) };
+        self.caller().call_peer(now, Lane::Repair, peer, call, COPY_TIMEOUT, 0);
     }
 
     pub(super) fn copy_answered(&mut self, result: CallResult<'_>) {

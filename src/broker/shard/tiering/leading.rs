@@ -7,7 +7,9 @@ use crate::config::TierMode;
 use crate::log::RetentionLimits;
 use crate::partition::{Durability, Marker, TierExtent};
 use crate::partitions::{Answer, Ask};
-use crate::tier::{BucketDone, BucketResult, TierFacts, TierLeader, TierPermits, TierStep};
+use crate::tier::{
+    BucketDone, BucketError, BucketResult, TierFacts, TierLeader, TierPermits, TierStep,
+};
 use crate::types::{Instant, LeaderEpoch, Offset, TopicPartition};
 
 /// Maximum uploads that one shard has in flight.
@@ -320,6 +322,9 @@ impl TieringHost<'_> {
             return;
         }
         if let Some(slot) = self.hosted_slot(id) {
+            if let Err(BucketError::LocalDamage(offset, _)) = result {
+                self.service.store_mut().suspect(id, offset);
+            }
             self.with_leader((id, slot), |machine, facts| machine.completed(result, facts));
         }
         self.run_leader(id);

@@ -292,7 +292,8 @@ impl TieringHost<'_> {
     }
 
     pub(super) fn bucket_answered(&mut self, token: u64, result: BucketResult) {
-        self.metrics.failures += u64::from(matches!(result, Err(BucketError::Failed(_))));
+        self.metrics.failures +=
+            u64::from(result.as_ref().is_err_and(|it| *it != BucketError::Conflict));
         match self.tiering.recipients.remove(&token).expect("a request was made") {
             Recipient::Leader { id, serial, is_upload } => {
                 self.leader_answered(id, serial, result);

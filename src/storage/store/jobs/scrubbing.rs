@@ -275,8 +275,9 @@ impl Scrubber {
         let attempt = index.map_or(0, |index| known.remove(index).attempts);
         let retry_at = now.after(RETRY_MIN * (1 << attempt.min(PATIENT_ATTEMPTS)));
         known.push(KnownDamage { id, offset, attempts: attempt.saturating_add(1), retry_at });
-        let offset = offset.max(partition.log.start_offset());
-        out.events().push(StoreEvent::WantsCopy { id, offset, attempt });
+        let offsets =
+            [partition.log.start_offset(), partition.log_start()].map(|it| it.max(offset));
+        out.events().push(StoreEvent::WantsCopy { id, offsets, attempt });
         let remedy = match attempt {
             0 => "asking the other replicas for a copy",
             PATIENT_ATTEMPTS => {

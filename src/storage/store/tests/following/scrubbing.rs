@@ -32,7 +32,7 @@ impl Follower {
             self.store.tick_scrubbing(self.now.instant);
             while self.step() {}
             for event in std::mem::take(self.store.events()) {
-                if let StoreEvent::WantsCopy { offset, .. } = event {
+                if let StoreEvent::WantsCopy { offsets: [offset, _], .. } = event {
                     let copy = batches.iter().skip(offset.get() as usize).take(9).flatten();
                     self.store.copy_arrived(&copy.copied().collect::<Vec<u8>>());
                 }
