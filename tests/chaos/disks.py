@@ -47,18 +47,28 @@ class Disk:
 
         self.cluster.wait(f"{self.folder} to be unused", is_unmounted)
 
-    def is_zeroing(self):
-        """Whether the node is preparing a file for a write-ahead log."""
+    def metrics(self):
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         with opener.open(f"http://{self.node.host}:9644/metrics", timeout=60) as page:
-            prepared = re.findall(r'^millstream_wal_bytes\{.*kind="files".* (\d+)$', page.read().decode(), re.M)
+            return page.read().decode()
+
+    def counts_as_full(self):
+        return bool(re.search(r"^millstream_device_full\{.* 1$", self.metrics(), re.M))
+
+    def is_zeroing(self):
+        """Whether the node is preparing a file for a write-ahead log."""
+        prepared = re.findall(r'^millstream_wal_bytes\{.*kind="files".* (\d+)$', self.metrics(), re.M)
         lengths = [path.stat().st_size for folder in self.node.directories() for path in folder.glob("**/*.wal")]
         return not all(lengths) or sum(lengths) != sum(map(int, prepared))
 
-    def fill(self):
+    def fill(self, spares_reserve=False):
         # On a full disk the node removes a file that it is zeroing, which would make room again.
         self.cluster.wait("the files of the write-ahead logs", lambda: not self.is_zeroing())
-        with open(self.folder / "filler", "ab") as file:
+        with open(self.folder / "filler", "ab") as file, contextlib.ExitStack() as stack:
+            if spares_reserve:
+                # A running node may release its reserve meanwhile.
+                self.node.freeze()
+                stack.callback(self.node.thaw)
             for step in (16 << 20, 256 << 10, 4096):
                 with contextlib.suppress(OSError):
                     while True:

@@ -233,8 +233,8 @@ pub(super) fn switch(
     set_state(cluster, &pending, MirrorState::Switching, ChangeMode::Apply)?;
     await_state(cluster, scope, topics, MirrorState::Switched, limit).map_err(|error| {
         failure!(
-            "{error}; the brokers finish the switch once each partition has a leader and \
-            min.insync.replicas"
+            "{error}; the brokers finish the switch once each partition has a leader, \
+            min.insync.replicas and disk space"
         )
     })
 }

@@ -15,6 +15,7 @@ from cases import case
 from cases.mirroring import STEADY, advance, continue_at_target, leave_source, stop_for_switch
 
 BULK = "bulk"
+LATE = "late"
 FULL = "disk is full"
 
 
@@ -30,34 +31,51 @@ def write_bulk(source: Site) -> None:
         logs.append(source, BULK, batches.build(b"x" * 50, count=4000), index)
 
 
+def fail_over_without_reserve(mirror: Mirror, disk: Disk) -> None:
+    cluster, node = mirror.target, disk.node
+    node.stop()
+    # It is too small to lend from, as if another program had taken it.
+    node.settings["disk.reserve.bytes"] = 256 << 10
+    node.start()
+    cluster.settle_brokers()
+    cluster.wait("the node to notice the full disk", lambda: disk.fill() or disk.counts_as_full())
+    command = ("mirror", "failover", mirror.name, "--execute", "--wait", "1s")
+    cluster.wait("the full disk in the output of `failover`", lambda: FULL in cluster.refusal(*command))
+    disk.free()
+    mirror.run("failover", "--execute")
+
+
 @case("long")
 def mirror_on_full_disk(cluster: Cluster) -> str:
-    """A full target says so, and copies again with space. A failover needs no space."""
+    """A full target says so, and copies again with space. A failover uses the reserve, or waits for space."""
     source, node = bulk_source(cluster, 3), start_standalone(cluster)
     node.stop()
     disk = Disk(cluster, node)
     node.start()
     cluster.settle_brokers()
+    admin.create(source, LATE, [[1]])
     mirror = Mirror(source, cluster).create()
 
     def is_full() -> bool:
-        disk.fill()
         write_bulk(source)
         return FULL in str(mirror.status())
 
-    cluster.wait("the full disk in `status`", is_full)
+    cluster.wait("the full disk in `status`", lambda: disk.fill() or is_full())
     write_bulk(source)
     expect("whether `status` claims that nothing is missing", mirror.status()["lag_records"] == 0, False)
     disk.free()
     mirror.wait_copied(BULK)
     count = logs.compare(source, cluster, BULK)
+    disk.fill(spares_reserve=True)
     cluster.wait("the full disk in `status`", is_full)
     expect("the stopped partitions", mirror.stops(), {})
     source[1].kill()
-    mirror.run("failover", "--execute")
+    mirror.run("failover", "--topics", BULK, "--execute")
     disk.free()
-    logs.write(cluster, BULK, "new")
-    expect("the last record", logs.read(cluster, BULK)[-1], "new")
+    fail_over_without_reserve(mirror, disk)
+    for topic in (BULK, LATE):
+        logs.write(cluster, topic, "new")
+        expect("the last record", logs.read(cluster, topic)[-1], "new")
     return f"{count} batches equal at both sites"
 
 

@@ -26,6 +26,7 @@ const LATENESS_MAX: Duration = Duration::from_millis(5);
 /// A log that holds the others up for this long loses its held batches, and is checked again.
 const PATIENCE: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(5);
+pub(super) const DISK_FULL: Setback = Setback::Local("this node's disk is full");
 
 /// A partition's batches in a response.
 #[derive(Debug)]
@@ -94,7 +95,7 @@ fn setback_of(error: AppendError) -> Setback {
         AppendError::OutOfOrder | AppendError::TransactionOpen => {
             Setback::Suspected(StopCause::Damaged)
         }
-        AppendError::StorageFull => Setback::Local("this node's disk is full"),
+        AppendError::StorageFull => DISK_FULL,
         _ => UNCOMMITTED,
     }
 }

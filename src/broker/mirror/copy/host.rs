@@ -106,7 +106,11 @@ pub trait CopyHost {
     fn follow_start(&mut self, id: TopicPartition, start: Offset) -> bool;
 
     /// Returns the offset after the reset, once that is appended.
-    fn end_copy(&mut self, id: TopicPartition) -> Option<Offset>;
+    ///
+    /// # Errors
+    ///
+    /// The log has refused the reset or a marker.
+    fn end_copy(&mut self, id: TopicPartition) -> Result<Option<Offset>, AppendError>;
 
     /// Reads the header of the local batch at `offset`, or compares that batch with `theirs`.
     fn inspect(&mut self, id: TopicPartition, offset: Offset, theirs: Option<Vec<u8>>) -> u64;

@@ -43,6 +43,7 @@ use crate::config::{MirrorStop, StopCause};
 use crate::controller::MirrorChange;
 use crate::planted::{Bug, planted};
 use crate::protocol::{Call, ErrorCode};
+use crate::store::AppendError;
 use crate::types::{
     Instant, LeaderEpoch, NodeId, Now, Offset, PartitionIndex, TopicPartition, Uuid,
 };
@@ -469,14 +470,17 @@ impl MirrorCopier {
 
     /// Runs after a reported reset too, since an unclean election may have lost it.
     fn switch(&mut self, id: TopicPartition, is_reported: bool, host: &mut dyn CopyHost) {
-        let end = host.log(id).filter(|it| !it.is_busy).and_then(|_| host.end_copy(id));
+        let end = host.log(id).filter(|it| !it.is_busy).map_or(Ok(None), |_| host.end_copy(id));
         let log = host.log(id);
-        let is_committed = end.zip(log).is_some_and(|(end, log)| {
+        let is_committed = end.unwrap_or(None).zip(log).is_some_and(|(end, log)| {
             log.high_watermark.min(log.durable_end) >= end || planted(Bug::MirrorReportsResetEarly)
         });
         let (at, copy) = (self.now.timestamp, self.copy(id));
         if !is_committed {
-            copy.setback = log.and_then(|it| it.obstacle).map(Setback::Local);
+            copy.setback = match end {
+                Err(AppendError::StorageFull) => Some(appending::DISK_FULL),
+                _ => log.and_then(|it| it.obstacle).map(Setback::Local),
+            };
             copy.failures = copy.polls;
             return self.poll(id);
         }

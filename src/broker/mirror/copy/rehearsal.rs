@@ -275,12 +275,12 @@ impl CopyHost for ModelHost {
         true
     }
 
-    fn end_copy(&mut self, id: TopicPartition) -> Option<Offset> {
+    fn end_copy(&mut self, id: TopicPartition) -> Result<Option<Offset>, AppendError> {
         let log = &self.logs[index_of(id)];
         if log.batches.last().is_none_or(|it| it.0.record_count > 0) {
-            self.append(id, &producer_reset(log.end(), BEGINNING), 0).ok()?;
+            self.append(id, &producer_reset(log.end(), BEGINNING), 0)?;
         }
-        Some(self.logs[index_of(id)].end())
+        Ok(Some(self.logs[index_of(id)].end()))
     }
 
     fn inspect(&mut self, id: TopicPartition, offset: Offset, theirs: Option<Vec<u8>>) -> u64 {

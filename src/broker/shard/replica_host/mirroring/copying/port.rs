@@ -86,9 +86,9 @@ impl CopyHost for CopyPort<'_, '_> {
         store.slot(id).is_some_and(|slot| store.follow_source_start(slot, start, self.ctx.now))
     }
 
-    fn end_copy(&mut self, id: TopicPartition) -> Option<Offset> {
+    fn end_copy(&mut self, id: TopicPartition) -> Result<Option<Offset>, AppendError> {
         let store = self.ctx.service.store_mut();
-        store.end_copy(store.slot(id)?, self.ctx.now).ok()?
+        store.end_copy(store.slot(id).ok_or(AppendError::Offline)?, self.ctx.now)
     }
 
     fn inspect(&mut self, id: TopicPartition, offset: Offset, theirs: Option<Vec<u8>>) -> u64 {
