@@ -1,4 +1,4 @@
-"""Runs stages in two lanes, prints their output without mixing it, and stops at the first failure."""
+"""Runs stages in two lanes, and prints their output without mixing it."""
 
 import enum
 import os
@@ -35,7 +35,7 @@ class Stage:
     script: str
     # Stages that must pass first, and are selected with this one.
     needs: tuple[str, ...] = ()
-    # Stages that must pass first if they are selected.
+    # Stages that must end first if they are selected.
     after: tuple[str, ...] = ()
     # Root installs the missing ones. For other users the stage is left out.
     programs: tuple[str, ...] = ()
@@ -112,16 +112,23 @@ class Job:
 
 
 class Run:
-    """Starts each stage as soon as the stages before it have passed."""
+    """Starts each stage as soon as the stages before it have ended.
+
+    The first failure stops the run. With `keeps_going`, a failure only cancels the stages that need the failed one.
+    """
 
     def __init__(
-        self, stages: Sequence[Stage], timings: Mapping[str, Timing], logs: Path, grace_seconds: float = 10
+        self, stages: Sequence[Stage], timings: Mapping[str, Timing], logs: Path, grace_seconds: float = 10,
+        keeps_going: bool = False,
     ) -> None:
         self.waiting, self.timings, self.logs, self.grace_seconds = list(stages), timings, logs, grace_seconds
         self.running: list[Job] = []
         self.names = {stage.name for stage in stages}
         # The times of each stage that has passed, as text.
         self.passed: dict[str, str] = {}
+        # The description of each stage that has failed or was cancelled, while the run went on.
+        self.failed: dict[str, list[str]] = {}
+        self.keeps_going = keeps_going
         self.start = time.monotonic()
         self.received: signal.Signals | None = None
 
@@ -133,20 +140,21 @@ class Run:
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
             signal.signal(number, self.receive)
         try:
-            failure = self.first_failure()
-            if failure:
+            stop = self.run_stages()
+            if stop:
                 for job in self.running:
                     say(f"== stopping {job.stage.name} after {job.seconds():.0f} s; its output is in {job.log}")
         finally:
             self.end(self.running)
-        say("== times", *(f"{name:16} {times}" for name, times in self.passed.items()), *failure)
-        return not failure
+        failures = [line for lines in [*self.failed.values(), stop] for line in lines]
+        say("== times", *(f"{name:16} {times}" for name, times in self.passed.items()), *failures)
+        return not failures
 
     def receive(self, number: int, _frame: object) -> None:
         self.received = signal.Signals(number)
 
-    def first_failure(self) -> list[str]:
-        """Runs the stages, and returns the lines that describe a failure, if there is one."""
+    def run_stages(self) -> list[str]:
+        """Returns the reason if the run stops early."""
         while self.waiting or self.running:
             self.start_ready_stages()
             if not self.running:
@@ -159,12 +167,26 @@ class Run:
                 return [f"== interrupted by {self.received.name}"]
             for job in list(self.running):
                 if failure := self.check(job):
-                    return failure
+                    if not self.keeps_going:
+                        return failure
+                    self.give_up(job, failure)
         return []
+
+    def give_up(self, job: Job, failure: list[str]) -> None:
+        say(*failure)
+        self.failed[job.stage.name] = failure
+        if job in self.running:
+            self.end([job])
+            self.running.remove(job)
+        # A stage stands after its needs, so one pass finds the indirect ones too.
+        for stage in list(self.waiting):
+            if missing := [need for need in stage.needs if need in self.failed]:
+                self.waiting.remove(stage)
+                self.failed[stage.name] = [f"== {stage.name} has not run: it needs {missing[0]}"]
 
     def start_ready_stages(self) -> None:
         for stage in list(self.waiting):
-            if self.passed.keys() >= {*stage.needs, *self.names.intersection(stage.after)}:
+            if {*self.passed, *self.failed} >= {*stage.needs, *self.names.intersection(stage.after)}:
                 say(f"== {stage.name} starts at {self.seconds():.0f} s")
                 self.waiting.remove(stage)
                 self.running.append(Job(stage, self.timings[stage.name], self.logs))

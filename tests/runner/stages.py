@@ -139,6 +139,8 @@ def timings(manual: str) -> dict[str, Timing]:
         raise SystemExit(f"the budgets in {MANUAL} and the stages differ in: {', '.join(sorted(odd))}")
     # The foreground may leave the background no CPU time until it ends, and the stages of the pool end together.
     longest = budgets | {it.name: budgets[WHOLE] for it in USUAL if it.lane is BACKGROUND or it.after == RUST}
+    # So may `replay` and `production`, beside which `planted` builds its own simulator.
+    longest["planted"] += budgets["replay"] + budgets["production"]
     return {name: Timing(seconds, 2 * longest[name] + 600) for name, seconds in budgets.items()}
 
 
@@ -151,10 +153,12 @@ def main(arguments: Sequence[str]) -> int:
         # The seed is fixed, so that only the change decides the outcome. PROPTEST_CASES tries more values by hand.
         PROPTEST_RNG_SEED="1",
     )
-    run = Run(stages, timings(MANUAL.read_text()), TARGET / "stages")
+    group = GROUPS.get(tuple(arguments))
+    # The long run takes hours, so it should show all of its failures.
+    run = Run(stages, timings(MANUAL.read_text()), TARGET / "stages", keeps_going=group is LONG)
     if not run.passes():
         return 1
-    if GROUPS.get(tuple(arguments)) is USUAL:
+    if group is USUAL:
         say(f"== the whole run took {against(run.seconds(), run.timings[WHOLE].budget_seconds)}")
     say(f"== passed; left out: {machine.describe(left_out)}" if left_out else "== all stages passed")
     return 0

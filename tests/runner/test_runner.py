@@ -36,11 +36,13 @@ class Lanes(unittest.TestCase):
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
             self.addCleanup(signal.signal, number, signal.getsignal(number))
 
-    def output_of(self, *fakes: Stage, passes: bool, budget_seconds: int = 60, limit_seconds: int = 60) -> str:
+    def output_of(
+        self, *fakes: Stage, passes: bool, budget_seconds: int = 60, limit_seconds: int = 60, keeps_going: bool = False
+    ) -> str:
         timings = {stage.name: Timing(budget_seconds, limit_seconds) for stage in fakes}
         printed = io.BytesIO()
         with io.TextIOWrapper(printed) as text, contextlib.redirect_stdout(text):
-            has_passed = Run(fakes, timings, Path("logs"), grace_seconds=0.2).passes()
+            has_passed = Run(fakes, timings, Path("logs"), grace_seconds=0.2, keeps_going=keeps_going).passes()
             output = printed.getvalue().decode()
         self.assertEqual(has_passed, passes, output)
         return output
@@ -89,6 +91,30 @@ class Lanes(unittest.TestCase):
         self.assertIn("== bad failed with code 3", output.splitlines()[-1])
         self.assertFalse(Path("went-on").exists())
         self.assert_ended(3)
+
+    def test_a_run_that_keeps_going_cancels_only_the_stages_that_need_a_failed_one(self) -> None:
+        output = self.output_of(
+            Stage("other", BACKGROUND, after("later")),
+            Stage("bad", FOREGROUND, "exit 3"),
+            Stage("child", FOREGROUND, "touch went-on", ("bad",)),
+            Stage("grandchild", FOREGROUND, "touch went-on", ("child",)),
+            Stage("later", FOREGROUND, "touch later", after=("bad", "grandchild")),
+            passes=False, keeps_going=True,
+        )
+        self.assertRegex(
+            output.split("== times\n")[1],
+            r"^(later .*\nother .*|other .*\nlater .*)\n== bad failed with code 3.*\n"
+            r"== child has not run: it needs bad\n== grandchild has not run: it needs child\n$",
+        )
+        self.assertFalse(Path("went-on").exists())
+
+    def test_a_run_that_keeps_going_ends_a_hung_stage_before_the_next(self) -> None:
+        output = self.output_of(
+            Stage("stuck", FOREGROUND, "echo $$ > pids; exec sleep 600"),
+            Stage("next", FOREGROUND, '[ ! -e "/proc/$(cat pids)" ]', after=("stuck",)),
+            passes=False, limit_seconds=3, keeps_going=True,
+        )
+        self.assertRegex(output, r"(?s)== next passed.*== times.*== stuck hangs")
 
     def test_a_hang_is_named(self) -> None:
         output = self.output_of(Stage("stuck", FOREGROUND, STUBBORN), passes=False, limit_seconds=3)
