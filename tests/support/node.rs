@@ -17,6 +17,8 @@ pub struct Node {
     running: Option<Broker>,
     pub folder: Folder,
     pub address: SocketAddr,
+    /// A proxy through which commands reach the broker.
+    pub proxy: Option<SocketAddr>,
     admin: SocketAddr,
     shell: Option<String>,
     options: Vec<String>,
@@ -39,7 +41,8 @@ impl Node {
     /// Like `start_in`, with the `shell` of [`serve_command`].
     pub fn start_after(shell: Option<&str>, folder: Folder, options: &[&str]) -> Self {
         let (address, admin, shell) = (free_address(), free_address(), shell.map(str::to_owned));
-        let mut node = Self { running: None, folder, address, admin, shell, options: Vec::new() };
+        let mut node =
+            Self { running: None, folder, address, proxy: None, admin, shell, options: Vec::new() };
         node.restart_with(options);
         node
     }
@@ -57,7 +60,7 @@ impl Node {
     /// Kills the broker if it runs, starts it, and waits until it serves.
     pub fn restart(&mut self) {
         self.kill();
-        let (data, listen) = (self.data(), self.bootstrap());
+        let (data, listen) = (self.data(), self.address.to_string());
         let admin = format!("admin.listen={}", self.admin);
         let mut options = vec!["--data", data.to_str().unwrap(), "--listen", &listen];
         options.extend(["--set", &admin]);
@@ -90,7 +93,7 @@ impl Node {
 
     /// The address for clients, as commands take it.
     pub fn bootstrap(&self) -> String {
-        self.address.to_string()
+        self.proxy.unwrap_or(self.address).to_string()
     }
 
     pub fn admin_address(&self) -> String {

@@ -245,7 +245,7 @@ def check_mirror(cluster: Cluster, viewer: Viewer) -> None:
     viewer.page.get_by_role("link", name="east").click()
     viewer.sees("would lose 0 records", "copied\tcopying", "share groups are not copied")
     source.kill()
-    viewer.sees("would lose an unknown number of records")
+    viewer.sees("would lose an unknown number of records, from the last")
     viewer.photograph("mirror")
     viewer.visit("mirrors", "east\tcopying", "unknown")
     viewer.visit("topics", "copied mirrored")

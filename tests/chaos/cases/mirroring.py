@@ -215,6 +215,7 @@ def mirror_of_secured_kafka(cluster: Cluster) -> str:
     kill_source_controller(mirror, shop)
     cluster.wait("the job's offsets", lambda: admin.committed(cluster, JOB))
     expect("the ACLs that were copied unasked", users.acls_of(cluster[1], "guest"), [])
+    mirror.run("verify")
     say("Kafka describes ACLs only to a user with DESCRIBE on the cluster")
     grant(source, "copy", *rights, (CLUSTER, "kafka-cluster", DESCRIBE))
     mirror.run("resume", *mirror.config(f"{properties}mirror.acls=true\n"))

@@ -13,14 +13,16 @@ use super::{QUICK, attempt, await_text, create_mirror, run};
 const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/security/stores");
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
-fn start(settings: &str) -> Node {
-    let small = ["offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1"];
-    let settings = small.into_iter().chain(settings.lines());
-    Node::start_with(&Vec::from_iter(settings.flat_map(|it| ["--set", it])))
+pub const SMALL: [&str; 4] =
+    ["--set", "offsets.topic.num.partitions=1", "--set", "transaction.state.log.num.partitions=1"];
+
+pub fn start(settings: &str) -> Node {
+    let options = settings.lines().flat_map(|it| ["--set", it]);
+    Node::start_with(&Vec::from_iter(SMALL.into_iter().chain(options)))
 }
 
 /// A source whose topics have the record `1`, and a target that has copied them.
-fn mirrored(topics: &[&str]) -> (Node, Node) {
+pub fn mirrored(topics: &[&str]) -> (Node, Node) {
     let (source, target) = (start(""), start(""));
     for topic in topics {
         source.produce(&[topic], b"1\n");
@@ -33,24 +35,33 @@ fn mirrored(topics: &[&str]) -> (Node, Node) {
 }
 
 #[track_caller]
-fn expect(node: &Node, line: &str, code: i32, text: &str) -> String {
+pub fn expect(node: &Node, line: &str, code: i32, text: &str) -> String {
     let (found, output) = attempt(node, line);
     assert!(found == code && output.contains(text), "{line}: exit code {found}: {output}");
     output
 }
 
-fn ask(node: &Node, line: &str) -> Value {
+pub fn ask(node: &Node, line: &str) -> Value {
     serde_json::from_str(&run(node, &format!("{line} --json"))).unwrap()
 }
 
+/// The offsets that a switch names as it fails its check.
 #[track_caller]
-fn assert_read_only(node: &Node, topic: &str) {
+pub fn source_only(node: &Node, line: &str) -> Value {
+    let line = format!("{line} --json");
+    let output = finish(node.command(&Vec::from_iter(line.split(' '))), b"");
+    assert_eq!(output.status.code(), Some(3), "{output:?}");
+    serde_json::from_slice::<Value>(&output.stdout).unwrap()["source_only"].take()
+}
+
+#[track_caller]
+pub fn assert_read_only(node: &Node, topic: &str) {
     let output = finish(node.command(&["produce", topic]), b"refused\n");
     assert!(String::from_utf8_lossy(&output.stderr).contains("POLICY_VIOLATION"), "{output:?}");
 }
 
 /// Writes the record `open` in a transaction that lasts until [`commit`].
-fn begin(source: &Node, target: &Node, topic: &str) -> Load {
+pub fn begin(source: &Node, target: &Node, topic: &str) -> Load {
     let mut command = source.command(&[
         "produce",
         topic,
@@ -66,12 +77,12 @@ fn begin(source: &Node, target: &Node, topic: &str) -> Load {
     producer
 }
 
-fn commit(mut producer: Load) {
+pub fn commit(mut producer: Load) {
     drop(producer.0.stdin.take());
     producer.output();
 }
 
-fn offsets(topic: &str, first: i64, last: i64) -> Value {
+pub fn offsets(topic: &str, first: i64, last: i64) -> Value {
     json!([{"topic": topic, "partition": 0, "first_offset": first, "last_offset": last, "offsets": last - first + 1}])
 }
 
@@ -259,6 +270,11 @@ fn a_secured_source_is_checked_before_anything_is_stored() {
     run(&source, &format!("acls create {rights}"));
     expect(&target, &create, 0, "ignored in --source-config: session.timeout.ms\n");
     await_text(&target, "consume a", "1\n");
+    run(&source, &format!("acls create --principal reader --operation describe --group g {admin}"));
+    run(&source, &format!("groups reset-offsets g -t a --to 1 --execute {admin}"));
+    await_text(&target, "mirror verify m", "passed: 1 equal record in 1 partition; 1 group");
+    expect(&target, "mirror promote m --topics a --quiet-for 0 --execute", 0, "promoted 1 topic");
+    assert_eq!(ask(&target, "groups describe g")["offsets"][0]["committed"], 1);
 
     files.write("file", &format!("{librdkafka}sasl.password=wrong"));
     expect(&target, &format!("mirror resume m --source-config {folder}/file"), 1, "the source: ");

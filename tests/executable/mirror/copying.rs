@@ -1,10 +1,7 @@
 //! Batches and log starts reach the target unchanged, across kills and from a source with bad bytes.
 
-use std::io::{self, Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread;
 
 use millstream::protocol::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
@@ -17,6 +14,7 @@ use millstream_testing::node::Node;
 use millstream_testing::requests::with_fetch;
 use millstream_testing::waiting::eventually;
 
+use super::proxy::{has_key, start_behind_proxy};
 use super::{await_text, create_mirror, run};
 
 /// Appends a batch of three records to partition 0. Creates the topic if it is missing.
@@ -106,46 +104,26 @@ const FAULTS: [fn(&mut Vec<u8>, usize); 6] = [
 ];
 const FOR_EVER: usize = usize::MAX;
 
-fn read_frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
-    let mut length = [0; 4];
-    stream.read_exact(&mut length)?;
-    let mut frame = vec![0; u32::from_be_bytes(length) as usize];
-    stream.read_exact(&mut frame).map(|()| frame)
-}
-
-/// Passes requests on, and alters the next `faults` responses that have [`BAIT`].
-fn relay(mut client: TcpStream, source: SocketAddr, faults: &AtomicUsize) -> io::Result<()> {
-    let framed = |frame: &[u8]| [&(frame.len() as u32).to_be_bytes(), frame].concat();
-    let mut source = TcpStream::connect(source)?;
-    loop {
-        let request = read_frame(&mut client)?;
-        source.write_all(&framed(&request))?;
-        let mut response = read_frame(&mut source)?;
-        if request[..2] == ApiKey::Fetch.key().to_be_bytes()
-            && let Some(at) = response.windows(BAIT.len()).position(|it| it == BAIT)
-        {
-            match faults.load(Ordering::SeqCst) {
-                0 => {}
-                FOR_EVER => FAULTS[0](&mut response, at),
-                _ => FAULTS[faults.fetch_sub(1, Ordering::SeqCst) - 1](&mut response, at),
-            }
-        }
-        client.write_all(&framed(&response))?;
+/// Alters the next `faults` responses that have [`BAIT`].
+fn damage(response: &mut Vec<u8>, faults: &AtomicUsize) {
+    let Some(at) = response.windows(BAIT.len()).position(|it| it == BAIT) else { return };
+    match faults.load(Ordering::SeqCst) {
+        0 => {}
+        FOR_EVER => FAULTS[0](response, at),
+        _ => FAULTS[faults.fetch_sub(1, Ordering::SeqCst) - 1](response, at),
     }
 }
 
 #[test]
 fn bad_bytes_are_fetched_again_and_stop_the_partition_only_if_they_last() {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let advertised = format!("advertised.listeners=PLAINTEXT://{}", listener.local_addr().unwrap());
-    let (source, target) = (Node::start_with(&["--set", &advertised]), Node::start());
     let faults = Arc::new(AtomicUsize::new(0));
-    let (address, shared) = (source.address, faults.clone());
-    thread::spawn(move || {
-        for (client, faults) in listener.incoming().flatten().map(|it| (it, shared.clone())) {
-            thread::spawn(move || relay(client, address, &faults));
+    let shared = faults.clone();
+    let source = start_behind_proxy(&[], move |request, response| {
+        if has_key(request, ApiKey::Fetch) {
+            damage(response, &shared);
         }
     });
+    let target = Node::start();
     write(&source, "t", b"intact");
     create_mirror(&source, &target, "");
     await_copy(&source, &target, "t", 0);

@@ -54,6 +54,7 @@ fn the_lag_is_unknown_and_grows_older_while_the_source_is_silent() {
         await_status(&target, |it| it["lag_records"].is_null() && it["problems"] != json!([]));
     let later = silent["lag_seconds"].as_f64().map(|it| it + 0.2);
     eventually(|| metric(&target, "lag_seconds"), |seconds| *seconds > later);
+    await_text(&target, "cluster doctor", "an unknown number of records, from the last");
     target.restart();
     let restarted = await_status(&target, |it| it["lag_seconds"].is_number());
     assert!(
