@@ -3,34 +3,81 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use super::logs::PartitionOffsets;
+use super::logs::{PartitionOffsets, topics_by_name};
 use super::plan::{MirrorPlan, naming};
 use super::source::{MirrorSides, at_source};
 use crate::cli::CliError;
 use crate::client::groups::{self, ListedGroup, NamedPartition};
 use crate::client::{ClientError, Cluster};
 use crate::config::MirrorSettings;
+use crate::metadata::OFFSETS_TOPIC;
+use crate::protocol::ErrorCode;
 use crate::types::Offset;
 
 /// The source's offsets at one moment, which the target has to reach.
 #[derive(Debug)]
 pub(super) struct GroupSnapshot {
     pub(super) taken: Instant,
+    /// The offsets that have not been found at the target yet.
+    awaited: BTreeMap<String, PartitionOffsets>,
+    /// Groups whose offsets an open transaction may change, with the ends of their partitions.
     pending: BTreeMap<String, PartitionOffsets>,
     /// Groups with a higher offset here. They have moved first, or the source's offset has just fallen.
     pub(super) ahead: BTreeSet<String>,
 }
 
-/// The group's offsets in the partitions of `ends`, and at most those ends.
+/// Lists the source's groups that may have offsets in the partitions of `ends`.
+///
+/// A broker lists only the groups that it coordinates, so the list is whole only if each partition of
+/// `__consumer_offsets` has kept its leader meanwhile. ACLs may hide that topic.
+pub(super) fn list_source_groups(
+    source: &mut Cluster,
+    ends: &PartitionOffsets,
+) -> Result<Vec<ListedGroup>, ClientError> {
+    let leaders = |source: &mut Cluster| -> Result<Vec<(i32, i32)>, ClientError> {
+        let topic = topics_by_name(source)?.remove(OFFSETS_TOPIC);
+        let partitions = topic.into_iter().flat_map(|it| it.partitions);
+        Ok(partitions.map(|it| (it.leader, it.leader_epoch)).collect())
+    };
+    if ends.is_empty() {
+        return Ok(Vec::new());
+    }
+    source.through_failover(|source| {
+        let (before, listed) = (leaders(source)?, groups::list(source)?);
+        if before.iter().all(|(leader, _)| *leader >= 0) && leaders(source)? == before {
+            return Ok(listed);
+        }
+        let (code, detail) =
+            (ErrorCode::CoordinatorNotAvailable, "some groups have no coordinator");
+        Err(ClientError::refused("could not list the groups", code.code(), Some(detail)))
+    })
+}
+
+/// The offsets in the partitions of `ends`, and at most those ends.
+fn within(ends: &PartitionOffsets, all: BTreeMap<NamedPartition, Offset>) -> PartitionOffsets {
+    let capped = |(at, offset): (_, Offset)| ends.get(&at).map(|end| (at, offset.get().min(*end)));
+    all.into_iter().filter_map(capped).collect()
+}
+
+/// The ends of the topics that a group has offsets for. A group without any may be reading each topic.
+fn ends_in_use(
+    ends: &PartitionOffsets,
+    all: &BTreeMap<NamedPartition, Offset>,
+) -> PartitionOffsets {
+    if all.is_empty() {
+        return ends.clone();
+    }
+    let topics = BTreeSet::from_iter(all.keys().map(|it| &it.0));
+    let of_topic = |topic: &String| ends.range((topic.clone(), 0)..=(topic.clone(), i32::MAX));
+    topics.into_iter().flat_map(of_topic).map(|(at, end)| (at.clone(), *end)).collect()
+}
+
 fn committed(
     cluster: &mut Cluster,
     group: &str,
     ends: &PartitionOffsets,
 ) -> Result<PartitionOffsets, ClientError> {
-    let all = groups::committed(cluster, group)?.into_iter();
-    Ok(all
-        .filter_map(|(at, offset)| ends.get(&at).map(|end| (at, offset.get().min(*end))))
-        .collect())
+    Ok(within(ends, groups::committed(cluster, group)?))
 }
 
 fn has_members(cluster: &mut Cluster, group: &ListedGroup) -> Result<bool, ClientError> {
@@ -55,21 +102,23 @@ impl GroupSnapshot {
     ) -> Result<Self, CliError> {
         let (taken, source) = (Instant::now(), &mut sides.source);
         let (shares, others): (Vec<_>, Vec<_>) =
-            groups::list(source).map_err(at_source)?.into_iter().partition(is_share);
-        let (mut pending, mut active, mut excluded) = (BTreeMap::new(), Vec::new(), Vec::new());
+            list_source_groups(source, ends).map_err(at_source)?.into_iter().partition(is_share);
+        let (awaited, pending, ahead) = Default::default();
+        let mut snapshot = Self { taken, awaited, pending, ahead };
+        let (mut active, mut excluded) = (Vec::new(), Vec::new());
         for group in others {
             let is_taken = mirror.takes_group(&group.id);
-            let offsets = match committed(source, &group.id, ends) {
+            let offsets = match groups::committed(source, &group.id) {
                 Err(error) if error.is_denial() && !is_taken => continue,
                 offsets => offsets.map_err(at_source)?,
             };
-            if !offsets.is_empty() && !is_taken {
-                excluded.push(group.id);
-            } else if !offsets.is_empty() {
-                active.extend(
-                    has_members(source, &group).map_err(at_source)?.then(|| group.id.clone()),
-                );
-                pending.insert(group.id, offsets);
+            if !is_taken {
+                excluded.extend(offsets.keys().any(|it| ends.contains_key(it)).then_some(group.id));
+                continue;
+            }
+            let in_use = ends_in_use(ends, &offsets);
+            if !in_use.is_empty() && snapshot.read(source, &group.id, in_use).map_err(at_source)? {
+                active.extend(has_members(source, &group).map_err(at_source)?.then_some(group.id));
             }
         }
         plan.note_all("skipped share groups, which are not copied", shares.iter().map(|it| &it.id));
@@ -78,9 +127,30 @@ impl GroupSnapshot {
             "groups that are still active at the source, whose later commits are not copied",
             active,
         );
-        let mut snapshot = Self { taken, pending, ahead: BTreeSet::new() };
         snapshot.skip_groups_in_use(&mut sides.target, plan)?;
         Ok(snapshot)
+    }
+
+    /// Returns whether the group has committed or pending offsets in the partitions of `ends`.
+    fn read(
+        &mut self,
+        source: &mut Cluster,
+        group: &str,
+        ends: PartitionOffsets,
+    ) -> Result<bool, ClientError> {
+        match groups::stable_offsets(source, group, ends.keys())? {
+            None => self.pending.insert(group.to_owned(), ends),
+            Some(offsets) if offsets.is_empty() => return Ok(false),
+            Some(offsets) => self.awaited.insert(group.to_owned(), within(&ends, offsets)),
+        };
+        Ok(true)
+    }
+
+    pub(super) fn pending_transactions(&self) -> Option<String> {
+        naming(
+            "an open transaction at the source has pending offsets of groups",
+            self.pending.keys(),
+        )
     }
 
     fn skip_groups_in_use(
@@ -91,7 +161,7 @@ impl GroupSnapshot {
         let mut skipped = Vec::new();
         for group in groups::list(target)? {
             if (is_share(&group) || has_members(target, &group)?)
-                && self.pending.remove(&group.id).is_some()
+                && self.awaited.remove(&group.id).or(self.pending.remove(&group.id)).is_some()
             {
                 skipped.push(group.id);
             }
@@ -106,7 +176,11 @@ impl GroupSnapshot {
         plan: &mut MirrorPlan,
     ) -> Result<Option<String>, CliError> {
         self.skip_groups_in_use(&mut sides.target, plan)?;
-        for (group, wanted) in core::mem::take(&mut self.pending) {
+        for (group, ends) in core::mem::take(&mut self.pending) {
+            self.taken = Instant::now();
+            self.read(&mut sides.source, &group, ends).map_err(at_source)?;
+        }
+        for (group, wanted) in core::mem::take(&mut self.awaited) {
             let copied = groups::committed(&mut sides.target, &group)?;
             let orders = Vec::from_iter(
                 wanted.iter().map(|(at, it)| copied.get(at).map(|it| it.get()).cmp(&Some(*it))),
@@ -114,7 +188,7 @@ impl GroupSnapshot {
             if orders.iter().any(|it| it.is_lt()) {
                 // An offset that has fallen or expired at the source will never arrive.
                 let wanted = committed(&mut sides.source, &group, &wanted).map_err(at_source)?;
-                self.pending.insert(group, wanted);
+                self.awaited.insert(group, wanted);
             } else if orders.iter().any(|it| it.is_gt()) {
                 // The group may have committed at the source since the snapshot.
                 let present = groups::committed(&mut sides.source, &group).map_err(at_source)?;
@@ -123,7 +197,8 @@ impl GroupSnapshot {
                 );
             }
         }
-        Ok(naming("group offsets are not copied yet", self.pending.keys()))
+        let uncopied = || naming("group offsets are not copied yet", self.awaited.keys());
+        Ok(self.pending_transactions().or_else(uncopied))
     }
 }
 
@@ -136,7 +211,7 @@ fn further_at_source(
     ends: &PartitionOffsets,
 ) -> Result<Vec<FurtherGroup>, ClientError> {
     let mut found = Vec::new();
-    let listed = if ends.is_empty() { Vec::new() } else { groups::list(&mut sides.source)? };
+    let listed = list_source_groups(&mut sides.source, ends)?;
     for group in listed.into_iter().filter(|it| !is_share(it) && mirror.takes_group(&it.id)) {
         let there = committed(&mut sides.source, &group.id, ends)?;
         if there.is_empty() {

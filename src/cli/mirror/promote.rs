@@ -13,7 +13,7 @@ use super::group_offsets::{GroupSnapshot, note_late_commits};
 use super::logs::{self, LogBound, PartitionOffsets, label};
 use super::mirrored::{self, is_following, names};
 use super::plan::{MirrorPlan, naming, topic_count};
-use super::readiness::{self, CopySurvey, is_recreated, unmirrored};
+use super::readiness::{self, CopySurvey, is_recreated, missed_topics, unmirrored};
 use super::source::{MirrorSides, at_source};
 use super::time_limit::{self, WaitLimit};
 use super::{MirrorScope, SwitchArgs};
@@ -78,6 +78,7 @@ pub(super) fn run(args: &PromoteArgs) -> Result<(), CliError> {
         left.offsets.iter().map(offsets_row),
     );
     plan.note_all("new at the source, to be promoted by another run", &left.topics);
+    left.missed.iter().for_each(|it| plan.note(it.clone()));
     let (has_moved, count) =
         (!left.offsets.is_empty() || !left.topics.is_empty(), topic_count(topics.len()));
     let summary = match has_moved {
@@ -85,9 +86,10 @@ pub(super) fn run(args: &PromoteArgs) -> Result<(), CliError> {
             "switched {count}, but the source has moved: stop its producers, and send their last \
              records again"
         ),
+        false if left.missed.is_some() => format!("switched {count}, but not all of the source's"),
         false => format!("promoted {count}: restart the clients at this cluster"),
     };
-    conclude(has_moved, &[], plan.executed(&summary))
+    conclude(has_moved || left.missed.is_some(), &[], plan.executed(&summary))
 }
 
 pub(super) fn describe_waits(
@@ -97,7 +99,9 @@ pub(super) fn describe_waits(
 ) -> Result<(), CliError> {
     let survey = CopySurvey::take(sides, scope, plan)?;
     plan.note_all("the switch waits", survey.obstacle());
-    GroupSnapshot::take(sides, &survey.status.settings, &survey.source_ends, plan).map(drop)
+    let groups = GroupSnapshot::take(sides, &survey.status.settings, &survey.source_ends, plan)?;
+    plan.note_all("the switch waits", groups.pending_transactions());
+    Ok(())
 }
 
 /// The source's records and topics that the switch has missed.
@@ -105,6 +109,8 @@ pub(super) fn describe_waits(
 struct LeftBehind {
     offsets: BTreeMap<NamedPartition, Range<i64>>,
     topics: BTreeSet<String>,
+    /// Describes the topics that no later run would switch.
+    missed: Option<String>,
 }
 
 impl LeftBehind {
@@ -120,9 +126,9 @@ impl LeftBehind {
         let status = mirrored::reread(&mut sides.target, scope)?;
         // The topics of an earlier, finished run only cause a warning in a run that switches others.
         let switched = names(before, |it| it.is_switched() && !promoted.is_empty());
-        let mut topics = names(&status, |it| {
-            it.is_switched() && originals.get(&it.name).is_some_and(|of| !is_recreated(it, of))
-        });
+        let mut topics = names(&status, |it| it.is_switched() && originals.contains_key(&it.name));
+        let recreated =
+            names(&status, |it| originals.get(&it.name).is_some_and(|of| is_recreated(it, of)));
         let known = names(before, |_| true);
         topics.retain(|it| known.contains(it) || status.settings.takes_topic(it));
         if !may_read(&mut sides.target, &switched)? {
@@ -132,26 +138,30 @@ impl LeftBehind {
         let ours = mirrored::partitions(&status, &topics);
         let ends = logs::bounds(&mut sides.source, &theirs, LogBound::End).map_err(at_source)?;
         let starts = logs::bounds(&mut sides.target, &ours, LogBound::Start)?;
-        // A killed run leaves no ends, so the logs that it has switched are compared.
-        let earlier = theirs
-            .intersection(&ours)
-            .filter(|it| !promoted.contains_key(*it) && starts[*it] <= ends[*it]);
+        // A killed run leaves no ends, so the logs that it has switched are compared. So are those of a
+        // recreated topic, whose offsets alone prove nothing.
+        let earlier = theirs.intersection(&ours).filter(|it| {
+            recreated.contains(&it.0) || !promoted.contains_key(*it) && starts[*it] <= ends[*it]
+        });
         let mut offsets =
             only_in_old(&mut sides.source, &mut sides.target, &earlier.cloned().collect())?;
         for (at, end) in &ends {
-            let copied = promoted.get(at).copied().or((!ours.contains(at)).then_some(0));
+            let copied = promoted.get(at).copied().filter(|_| !recreated.contains(&at.0));
+            let copied = copied.or((!ours.contains(at)).then_some(0));
             offsets.extend(copied.map(|copied| (at.clone(), copied..*end)));
         }
         offsets.retain(|_, it| !it.is_empty());
         let older = offsets.keys().filter(|it| switched.contains(&it.0)).map(label);
         plan.note_all("warning", naming("the source has moved since the earlier switch of", older));
         offsets.retain(|at, _| !switched.contains(&at.0));
-        let mut topics = names(&status, is_following);
-        if status.settings.state != MirrorState::Switched {
+        let (mut topics, mut missed) = (names(&status, is_following), None);
+        if status.settings.state == MirrorState::Switched {
+            missed = missed_topics(&mut sides.target, &status, scope, &originals)?;
+        } else {
             topics.extend(unmirrored(&status, scope, &originals));
         }
         let unknown = promoted.keys().filter(|it| !ends.contains_key(*it)).map(label);
         naming("it no longer lists", unknown)
-            .map_or(Ok(Self { offsets, topics }), |it| Err(CliError::Message(it)))
+            .map_or(Ok(Self { offsets, topics, missed }), |it| Err(CliError::Message(it)))
     }
 }

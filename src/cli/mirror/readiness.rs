@@ -15,8 +15,8 @@ use super::source::{MirrorSides, at_source};
 use super::time_limit::WaitLimit;
 use super::topic_settings::SettingsCheck;
 use crate::cli::{CliError, units};
-use crate::client::TopicInfo;
 use crate::client::groups::NamedPartition;
+use crate::client::{ClientError, Cluster, TopicInfo};
 use crate::config::MirrorState;
 use crate::insight::mirrors::{MirrorStatus, MirroredTopic};
 use crate::types::Uuid;
@@ -50,6 +50,20 @@ pub(super) fn unmirrored(
     let wanted =
         originals.values().filter(|it| is_in_mirror(&status.settings, it) && scope.has(&it.name));
     wanted.map(|it| &it.name).filter(|it| !known.contains(*it)).cloned().collect()
+}
+
+/// Describes the source's topics that the target lacks, and that a switched mirror no longer takes.
+pub(super) fn missed_topics(
+    target: &mut Cluster,
+    status: &MirrorStatus,
+    scope: &MirrorScope,
+    originals: &BTreeMap<String, TopicInfo>,
+) -> Result<Option<String>, ClientError> {
+    let local = logs::topics_by_name(target)?;
+    let missed = unmirrored(status, scope, originals).into_iter();
+    let problem =
+        naming("only the source has these topics", missed.filter(|it| !local.contains_key(it)));
+    Ok(problem.map(|it| format!("{it}; copy them with `millstream mirror create NAME --topics`")))
 }
 
 const ACCEPT_OR_RECOPY: &str = "keep the copy with `millstream mirror failover`, replace it with \
@@ -228,8 +242,7 @@ impl QuietPeriod {
             // Reading many groups takes time, so another survey precedes the switch.
             return Ok(reason.or_else(|| Some("the ends have to be read once more".to_owned())));
         }
-        // A complete round covers fallen offsets, and those of pending transactions. Topics outside
-        // the scope can delay it.
+        // A complete round covers fallen offsets. Topics outside the scope can delay it.
         let needed = if groups.ahead.is_empty() {
             scope.is_whole().then_some(self.since)
         } else {

@@ -29,8 +29,10 @@ use super::source::{CLUSTER_ID, MirrorDraft, MirrorSides, at_source, cluster_id,
 use super::time_limit::WaitLimit;
 use super::topic_settings::SettingsCheck;
 use super::{MirrorScope, SwitchArgs, promote, recopy};
+use crate::cli::failure::conclude;
 use crate::cli::json::Json;
 use crate::cli::{CliError, timestamp};
+use crate::client::Cluster;
 use crate::client::groups::NamedPartition;
 use crate::config::{MirrorState, SecurityProtocol, StoredMirror, TopicMirror};
 use crate::insight::mirrors::{MirrorStatus, MirroredTopic};
@@ -43,7 +45,8 @@ const ADDRESSES_MAX: usize = 10;
 ///
 /// Both clusters must run Millstream, and the command needs ALTER on both. The source becomes read-only
 /// first, so nothing is lost. It gets a mirror of the same name; reverse that one to go back. Without
-/// --execute the command only shows its plan.
+/// --execute the command only shows its plan. The exit code is 3 if the source has a topic that was
+/// never copied.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -113,6 +116,7 @@ pub(super) fn run(args: &ReverseArgs) -> Result<(), CliError> {
         bail!("{problem}; fill a new cluster with `millstream mirror create`");
     }
     require_mirroring(&mut source, "the source")?;
+    refuse_wrong_direction(&mut source, &status)?;
     let mut reversal = Reversal {
         sides: MirrorSides { source, target },
         scope,
@@ -133,10 +137,37 @@ pub(super) fn run(args: &ReverseArgs) -> Result<(), CliError> {
             "{error}; the source's topics may be read-only now: run this command again to finish"
         )
     })?;
-    reversal.plan.executed(&format!(
-        "reversed {}: the clients belong at this cluster, and the old source mirrors it",
+    let missed = reversal.missed_topics().map_err(|error| {
+        let doubt = format!("the topics are reversed, but the source may have others: {error}");
+        CliError::Unjudged(vec![doubt])
+    })?;
+    missed.iter().for_each(|it| reversal.plan.note(it.clone()));
+    let summary = format!(
+        "reversed {}: their clients belong at this cluster, and the old source mirrors it",
         topic_count(count)
-    ))
+    );
+    conclude(missed.is_some(), &[], reversal.plan.executed(&summary))
+}
+
+/// After a reverse and a failover, both sides have a switched copy of the other's topic. A recopy in
+/// the wrong direction would delete the side that has had the clients since.
+fn refuse_wrong_direction(source: &mut Cluster, forward: &MirrorStatus) -> Result<(), CliError> {
+    let switched = forward.topics.iter().filter(|it| it.is_switched());
+    let switches = BTreeMap::from_iter(switched.map(|it| (&it.id, it.mirror.since)));
+    let has_taken_over = |theirs: &MirroredTopic| {
+        let ours = switches.get(&theirs.mirror.source_topic.to_string());
+        theirs.is_switched() && ours.is_some_and(|since| theirs.mirror.since > *since)
+    };
+    for back in source.through_failover(MirrorStatus::read_all).map_err(at_source)? {
+        let remedy = format!(
+            "if the clients have moved there, run `millstream mirror reverse {0}` there. To give up \
+             its records instead, first run `millstream mirror delete {0}` there",
+            back.name()
+        );
+        let newer = names(&back, has_taken_over);
+        refuse_any("the source has switched later than this cluster", newer, &remedy)?;
+    }
+    Ok(())
 }
 
 fn refuse_diverged(topics: &BTreeSet<String>) -> Result<(), CliError> {
@@ -245,6 +276,16 @@ impl Reversal<'_> {
             }
         }
         Ok(ReversalStage { forward, at_source: states })
+    }
+
+    fn missed_topics(&mut self) -> Result<Option<String>, CliError> {
+        let MirrorSides { source, target } = &mut self.sides;
+        let originals = logs::topics_by_name(source).map_err(at_source)?;
+        let forward = mirrored::reread(target, self.scope)?;
+        if forward.settings.state != MirrorState::Switched {
+            return Ok(None);
+        }
+        Ok(readiness::missed_topics(target, &forward, self.scope, &originals)?)
     }
 
     fn source_partitions(

@@ -14,7 +14,10 @@ use crate::protocol::messages::offset_commit::{
 use crate::protocol::messages::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
-use crate::protocol::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup};
+use crate::protocol::messages::offset_fetch::{
+    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
+    OffsetFetchResponse,
+};
 use crate::protocol::{Array, Request};
 use crate::types::Offset;
 
@@ -159,29 +162,73 @@ pub(super) fn fetch_offsets(
         require_stable,
     };
     ask(cluster, id, &request, |answer, response| {
-        let group = response.groups.iter().next();
-        let code = group.as_ref().map_or(response.error_code, |group| group.error_code);
-        let what = || format!("could not read the offsets of group {id}");
-        answer.check(code, what)?;
-        let mut committed = BTreeMap::new();
-        let mut note = |topic: &str, index: i32, offset: i64, code: i16| {
-            if offset >= 0 {
-                committed.insert((topic.to_owned(), index), Offset::new(offset));
-            }
-            if code == UnstableOffsetCommit.code() { answer.check(code, what) } else { Ok(()) }
-        };
-        for topic in group.iter().flat_map(|group| group.topics) {
-            for it in topic.partitions {
-                note(topic.name, it.partition_index, it.committed_offset, it.error_code)?;
-            }
-        }
-        for topic in response.topics {
-            for it in topic.partitions {
-                note(topic.name, it.partition_index, it.committed_offset, it.error_code)?;
-            }
-        }
-        Ok(committed)
+        let pending = || answer.refused(offsets_failure(id), UnstableOffsetCommit.code(), None);
+        read_offsets(id, answer, &response)?.ok_or_else(pending)
     })
+}
+
+/// Returns the group's committed offsets of `partitions`, or `None` while a transaction has one of
+/// them pending. Kafka reports a partition's first offset as pending only to a request that names it.
+///
+/// # Errors
+///
+/// Fails if the coordinator rejects the request or does not respond.
+pub fn stable_offsets<'a>(
+    cluster: &mut Cluster,
+    id: &str,
+    partitions: impl Iterator<Item = &'a NamedPartition>,
+) -> Result<Option<BTreeMap<NamedPartition, Offset>>, ClientError> {
+    let indexes = grouped(partitions.map(|(topic, index)| (topic, *index)));
+    let named = || indexes.iter().map(|(name, all)| (name.as_str(), Array::new(all)));
+    let single = Vec::from_iter(
+        named()
+            .map(|(name, partition_indexes)| OffsetFetchRequestTopic { name, partition_indexes }),
+    );
+    let batched = Vec::from_iter(named().map(|(name, partition_indexes)| {
+        OffsetFetchRequestTopics { name, partition_indexes, ..Default::default() }
+    }));
+    let topics = Some(Array::new(&batched));
+    let groups = [OffsetFetchRequestGroup { group_id: id, topics, ..Default::default() }];
+    let request = OffsetFetchRequest {
+        group_id: id,
+        topics: Some(Array::new(&single)),
+        groups: Array::new(&groups),
+        require_stable: true,
+    };
+    ask(cluster, id, &request, |answer, response| read_offsets(id, answer, &response))
+}
+
+fn offsets_failure(id: &str) -> String {
+    format!("could not read the offsets of group {id}")
+}
+
+/// Returns `None` if an offset is pending.
+fn read_offsets(
+    id: &str,
+    answer: &super::Answer,
+    response: &OffsetFetchResponse<'_>,
+) -> Result<Option<BTreeMap<NamedPartition, Offset>>, ClientError> {
+    let group = response.groups.iter().next();
+    let code = group.as_ref().map_or(response.error_code, |group| group.error_code);
+    answer.check(code, || offsets_failure(id))?;
+    let (mut committed, mut is_stable) = (BTreeMap::new(), true);
+    let mut note = |topic: &str, index: i32, offset: i64, code: i16| {
+        if offset >= 0 {
+            committed.insert((topic.to_owned(), index), Offset::new(offset));
+        }
+        is_stable &= code != UnstableOffsetCommit.code();
+    };
+    for topic in group.iter().flat_map(|group| group.topics) {
+        for it in topic.partitions {
+            note(topic.name, it.partition_index, it.committed_offset, it.error_code);
+        }
+    }
+    for topic in response.topics {
+        for it in topic.partitions {
+            note(topic.name, it.partition_index, it.committed_offset, it.error_code);
+        }
+    }
+    Ok(is_stable.then_some(committed))
 }
 
 /// Commits offsets for group `id` on behalf of the member `by`. Pass `None` to commit for a group

@@ -5,6 +5,7 @@ mod commands;
 mod copying;
 mod evidence;
 mod interrupted;
+mod left_behind;
 mod offsets;
 mod proxy;
 mod read_only;

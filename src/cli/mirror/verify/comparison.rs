@@ -1,4 +1,4 @@
-//! Compares the committed records of one partition, as they arrive from both sides.
+//! Compares the records of one partition, as they arrive from both sides.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{BuildHasher as _, Hash as _, Hasher as _, RandomState};

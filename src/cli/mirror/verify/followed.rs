@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::MirrorScope;
+use super::super::group_offsets::list_source_groups;
 use super::super::logs::{LogBound, bounds, label, partitions_of, topics_by_name};
 use super::super::mirrored::{self, is_following};
 use crate::acl::{Acl, AclPattern, AclResource};
@@ -140,7 +141,7 @@ impl AwaitedOffsets {
             .filter(|it| !matches!(it.state.as_str(), "Empty" | "Dead"));
         let in_use = BTreeSet::from_iter(here.map(|it| it.id));
         let mut awaited = Self { groups: BTreeMap::new(), skipped: Vec::new() };
-        for group in groups::list(source)? {
+        for group in list_source_groups(source, &ends)? {
             if group.protocol_type == "share" || !status.settings.takes_group(&group.id) {
                 continue;
             }

@@ -65,7 +65,6 @@ pub(super) fn run(args: &VerifyArgs) -> Result<(), CliError> {
     let mut target = args.report.bootstrap.cluster()?;
     let status = mirrored::read(&mut target, &args.scope)?;
     let mut clusters = [target.mirror_source(&status.settings)?, target];
-    clusters.iter_mut().for_each(|it| it.set_read_committed(true));
     let mut findings = VerifyFindings::default();
     for topic in &status.topics {
         let stops = topic.partitions.iter().filter_map(|it| {
@@ -108,7 +107,9 @@ fn compare_records(
             }
             continue;
         };
-        if !topic.is_switched() && original.id != id && ![original.id, id].contains(&Uuid::ZERO) {
+        let is_recreated = original.id != id && ![original.id, id].contains(&Uuid::ZERO);
+        // After a switch, `reverse --recopy` recreates the source's topic with the same records.
+        if is_recreated && !topic.is_switched() {
             findings.differences.push(format!("{name}: the source's topic was created again"));
         }
         let topics = [original, clusters[TARGET].topic(name, false)?];
@@ -120,6 +121,7 @@ fn compare_records(
             topics,
             is_compacted,
             is_switched: topic.is_switched(),
+            is_recreated,
             seed: RandomState::new(),
         };
         match reader.compare(findings) {

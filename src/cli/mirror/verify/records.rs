@@ -1,4 +1,4 @@
-//! Reads a topic's committed records from both sides, in step.
+//! Reads a topic's records from both sides, in step.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -23,10 +23,21 @@ pub(super) struct TopicReader<'a> {
     pub(super) is_compacted: bool,
     /// A switched topic has its own retention and its own producers.
     pub(super) is_switched: bool,
+    /// Set if the source's topic is not the one that was copied.
+    pub(super) is_recreated: bool,
     pub(super) seed: RandomState,
 }
 
+/// Gives both sides the offset that `pick` chooses.
+fn common(all: &OffsetPairs, pick: fn(Offset, Offset) -> Offset) -> OffsetPairs {
+    all.iter().map(|(index, [one, other])| (*index, [pick(*one, *other); 2])).collect()
+}
+
 impl TopicReader<'_> {
+    fn set_read_committed(&mut self, is_set: bool) {
+        self.clusters.iter_mut().for_each(|it| it.set_read_committed(is_set));
+    }
+
     /// Asks the target first, so that a healthy copy is never ahead.
     fn offsets(&mut self, partitions: &[i32], at: OffsetAt) -> Result<OffsetPairs, ClientError> {
         let mut pairs = OffsetPairs::new();
@@ -128,17 +139,17 @@ impl TopicReader<'_> {
         partitions: &[i32],
         findings: &mut VerifyFindings,
     ) -> Result<(), ClientError> {
-        let (starts, ends) =
+        self.set_read_committed(true);
+        let (starts, stable) =
             (self.offsets(partitions, OffsetAt::Start)?, self.offsets(partitions, OffsetAt::End)?);
-        let common = |all: &OffsetPairs, pick: fn(Offset, Offset) -> Offset| {
-            OffsetPairs::from_iter(
-                all.iter().map(|(index, [one, other])| (*index, [pick(*one, *other); 2])),
-            )
-        };
+        self.set_read_committed(false);
+        let ends = self.offsets(partitions, OffsetAt::End)?;
+        let unstable = self.compare_unstable(&starts, &stable, &ends)?;
+        self.set_read_committed(true);
         let mut comparisons = BTreeMap::from_iter(
             partitions.iter().map(|it| (*it, PartitionComparison::new(self.is_compacted))),
         );
-        let mut common_ends = common(&ends, Offset::min);
+        let mut common_ends = common(&stable, Offset::min);
         self.read(
             (common(&starts, Offset::max), &common_ends),
             &mut comparisons,
@@ -154,19 +165,46 @@ impl TopicReader<'_> {
             )?;
         }
         let later_starts = common(&self.offsets(partitions, OffsetAt::Start)?, Offset::max);
-        for (index, comparison) in comparisons {
+        for index in partitions {
             let name = format!("{}-{index}", self.topics[TARGET].name);
-            (findings.partitions, findings.records) =
-                (findings.partitions + 1, findings.records + comparison.equal);
-            for (what, range) in comparison.differences(later_starts[&index][SOURCE].get()) {
-                let text = |(count, first, last)| {
-                    format!("{name}: {what}: {count}, at offsets {first} to {last}")
-                };
-                findings.differences.extend(range.map(text));
+            findings.partitions += 1;
+            for comparison in [&comparisons, &unstable].iter().filter_map(|it| it.get(index)) {
+                findings.records += comparison.equal;
+                for (what, range) in comparison.differences(later_starts[index][SOURCE].get()) {
+                    let text = |(count, first, last)| {
+                        format!("{name}: {what}: {count}, at offsets {first} to {last}")
+                    };
+                    findings.differences.extend(range.map(text));
+                }
             }
-            self.judge_bounds(&name, starts[&index], ends[&index], findings);
+            self.judge_bounds(&name, starts[index], ends[index], findings);
+            let open = stable[index][SOURCE];
+            if self.is_switched && self.is_compacted && open < ends[index][SOURCE] {
+                let doubt = format!("{name}: the source has an open transaction at offset {open}");
+                findings.doubts.push(doubt);
+            }
         }
         Ok(())
+    }
+
+    /// Compares every record from the first open transaction on, since a committed read ends there.
+    ///
+    /// A side compacts up to its own last stable offset, so a compacted topic begins at the higher one.
+    /// The offsets in between wait for a marker that is not copied yet.
+    fn compare_unstable(
+        &mut self,
+        starts: &OffsetPairs,
+        stable: &OffsetPairs,
+        ends: &OffsetPairs,
+    ) -> Result<BTreeMap<i32, PartitionComparison>, ClientError> {
+        let mut positions =
+            common(stable, if self.is_compacted { Offset::max } else { Offset::min });
+        for (index, pair) in &mut positions {
+            *pair = [pair[SOURCE].max(starts[index][SOURCE]).max(starts[index][TARGET]); 2];
+        }
+        let (mut comparisons, ends) = (BTreeMap::new(), common(ends, Offset::min));
+        self.read((positions, &ends), &mut comparisons, PartitionComparison::push)?;
+        Ok(comparisons)
     }
 
     fn judge_bounds(
@@ -182,6 +220,10 @@ impl TopicReader<'_> {
         if self.is_switched {
             findings.differences.extend((end < source_end).then(|| {
                 format!("{name}: the source ends at {source_end}, and the switched copy at {end}")
+            }));
+            let is_apart = source_start < source_end && source_end <= start;
+            findings.doubts.extend((self.is_recreated && is_apart).then(|| {
+                format!("{name}: the source's topic was created again, with offsets that the copy has deleted")
             }));
         } else if end > source_end {
             findings
