@@ -14,6 +14,9 @@ use crate::metadata::OFFSETS_TOPIC;
 use crate::protocol::ErrorCode;
 use crate::types::Offset;
 
+/// Up to this many partitions, each group is asked about all of them.
+const ASKED_PARTITIONS_MAX: usize = 1000;
+
 /// The source's offsets at one moment, which the target has to reach.
 #[derive(Debug)]
 pub(super) struct GroupSnapshot {
@@ -59,12 +62,13 @@ fn within(ends: &PartitionOffsets, all: BTreeMap<NamedPartition, Offset>) -> Par
     all.into_iter().filter_map(capped).collect()
 }
 
-/// The ends of the topics that a group has offsets for. A group without any may be reading each topic.
+/// The ends of the partitions in which a group with the offsets `all` may have a pending one. Of many
+/// partitions, these are only those of its topics, which bounds the responses.
 fn ends_in_use(
     ends: &PartitionOffsets,
     all: &BTreeMap<NamedPartition, Offset>,
 ) -> PartitionOffsets {
-    if all.is_empty() {
+    if all.is_empty() || ends.len() <= ASKED_PARTITIONS_MAX {
         return ends.clone();
     }
     let topics = BTreeSet::from_iter(all.keys().map(|it| &it.0));
@@ -144,6 +148,15 @@ impl GroupSnapshot {
             Some(offsets) => self.awaited.insert(group.to_owned(), within(&ends, offsets)),
         };
         Ok(true)
+    }
+
+    /// Awaits only the last committed offsets. A running job may always have some pending.
+    pub(super) fn ignore_pending(&mut self, source: &mut Cluster) -> Result<(), ClientError> {
+        for (group, ends) in core::mem::take(&mut self.pending) {
+            let offsets = committed(source, &group, &ends)?;
+            self.awaited.insert(group, offsets);
+        }
+        Ok(())
     }
 
     pub(super) fn pending_transactions(&self) -> Option<String> {

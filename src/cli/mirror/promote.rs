@@ -86,7 +86,7 @@ pub(super) fn run(args: &PromoteArgs) -> Result<(), CliError> {
             "switched {count}, but the source has moved: stop its producers, and send their last \
              records again"
         ),
-        false if left.missed.is_some() => format!("switched {count}, but not all of the source's"),
+        false if left.missed.is_some() => format!("switched {count}, but the source has others"),
         false => format!("promoted {count}: restart the clients at this cluster"),
     };
     conclude(has_moved || left.missed.is_some(), &[], plan.executed(&summary))

@@ -160,8 +160,8 @@ fn refuse_wrong_direction(source: &mut Cluster, forward: &MirrorStatus) -> Resul
     };
     for back in source.through_failover(MirrorStatus::read_all).map_err(at_source)? {
         let remedy = format!(
-            "if the clients have moved there, run `millstream mirror reverse {0}` there. To give up \
-             its records instead, first run `millstream mirror delete {0}` there",
+            "if the clients have moved there, run `millstream mirror reverse {}` there. To give up \
+             its records instead, first run `millstream configs delete --topic TOPIC mirror.name` there",
             back.name()
         );
         let newer = names(&back, has_taken_over);
@@ -389,6 +389,7 @@ impl Reversal<'_> {
         let (stage, ends) = (self.stage()?, first_ends.unwrap_or_default());
         let mut groups =
             GroupSnapshot::take(&mut self.sides, &stage.forward.settings, &ends, &mut self.plan)?;
+        groups.ignore_pending(&mut self.sides.source).map_err(at_source)?;
         self.limit.wait(|| groups.obstacle(&mut self.sides, &mut self.plan))?;
         let topics = stage.topics(|_, _| true);
         let source = &mut self.sides.source;

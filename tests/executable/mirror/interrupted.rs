@@ -50,7 +50,7 @@ impl Sites {
         east.produce(&["a"], b"first\n");
         run(&east, "groups reset-offsets g -t a --to 1 --execute");
         create_mirror(&east, &west, "");
-        await_text(&west, "consume a", "first\n");
+        await_text(&west, "mirror verify m", "passed: 1 equal record in 1 partition; 1 group");
         Self { east, west, holder }
     }
 
@@ -126,7 +126,6 @@ fn reverse_survives_a_crash_at_each_step_and_keeps_the_records_of_the_writable_s
 #[test]
 fn a_recopy_survives_a_crash_at_each_step() {
     let (mut sites, mut records) = (Sites::start(), "first\n".to_owned());
-    await_text(&sites.west, "groups list", "g");
     run(&sites.west, "mirror failover m --execute");
     sites.east.produce(&["a"], b"lost\n");
     let crashes = sites.crash_at_each_step("mirror reverse m --recopy --execute", |sites| {

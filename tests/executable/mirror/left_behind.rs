@@ -1,5 +1,6 @@
 //! No command exits with 0, or deletes a topic, while records or offsets may be left behind.
 
+use millstream_testing::command::Load;
 use millstream_testing::node::Node;
 use millstream_testing::ports::free_address;
 use serde_json::json;
@@ -29,8 +30,8 @@ fn a_reverse_at_the_site_that_was_lost_keeps_the_records_of_the_other() {
 
     run(&west, "mirror failover m --execute");
     west.produce(&["a"], b"a mistake\n");
-    expect(&east, "mirror reverse m --recopy", 1, "run `millstream mirror delete m` there");
-    run(&west, "mirror delete m");
+    expect(&east, "mirror reverse m --recopy", 1, "configs delete --topic TOPIC mirror.name");
+    run(&west, "configs delete --topic a mirror.name");
     run(&east, "mirror reverse m --recopy --execute");
     east.produce(&["a"], b"last\n");
     assert_eq!(await_text(&west, "consume a", "last\n"), format!("{records}last\n"));
@@ -71,10 +72,11 @@ fn a_topic_that_a_switched_mirror_has_missed_is_named() {
 }
 
 #[test]
-fn a_switch_of_some_topics_waits_for_their_pending_offsets_only() {
+fn a_switch_waits_for_the_pending_offsets_of_its_own_topics() {
     let (source, target) = mirrored(&["in", "other"]);
+    run(&source, "groups reset-offsets in -t other --to 0 --execute");
     // Each producer commits for the group and the topic of its name, and writes no records.
-    let [mut job, _other] = ["in", "other"].map(|name| {
+    let [mut job, mut other] = ["in", "other"].map(|name| {
         let producer = WireProducer::started(source.address, name, name);
         assert_eq!((producer.add_offsets(3), producer.commit_offset(3, 1)), (OK, OK));
         producer
@@ -86,6 +88,14 @@ fn a_switch_of_some_topics_waits_for_their_pending_offsets_only() {
     assert_eq!(job.end(3, true), OK);
     run(&target, &promote);
     assert_eq!(ask(&target, "groups describe in")["offsets"][0]["committed"], 1);
+
+    // A running job may always have an offset pending, until its source refuses records.
+    let reverse = Load::start(target.command(&["mirror", "reverse", "m", "--execute"]));
+    await_text(&source, "configs describe --topic other", "paused");
+    assert_read_only(&target, "other");
+    assert_eq!(other.end(3, true), OK);
+    reverse.output();
+    assert_eq!(ask(&target, "groups describe other")["offsets"][0]["committed"], 1);
 }
 
 #[test]

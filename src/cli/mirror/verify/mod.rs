@@ -33,7 +33,7 @@ const RECHECK_PAUSE: Duration = Duration::from_millis(500);
 
 /// Compare the copy with its source
 ///
-/// Reads the committed records that both sides should have, and compares them; for a compacted topic,
+/// Reads the records that both sides should have, and compares them; for a compacted topic,
 /// the last value of each key. Also compares topics, settings, group offsets and copied ACLs. The
 /// target's brokers read the source for the command. Exits with code 3 on a difference.
 #[derive(Debug, Args)]

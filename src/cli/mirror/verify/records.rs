@@ -139,13 +139,13 @@ impl TopicReader<'_> {
         partitions: &[i32],
         findings: &mut VerifyFindings,
     ) -> Result<(), ClientError> {
-        self.set_read_committed(true);
-        let (starts, stable) =
-            (self.offsets(partitions, OffsetAt::Start)?, self.offsets(partitions, OffsetAt::End)?);
         self.set_read_committed(false);
-        let ends = self.offsets(partitions, OffsetAt::End)?;
-        let unstable = self.compare_unstable(&starts, &stable, &ends)?;
+        let (starts, ends) =
+            (self.offsets(partitions, OffsetAt::Start)?, self.offsets(partitions, OffsetAt::End)?);
+        // These are read later, so that only an open transaction puts one below its end.
         self.set_read_committed(true);
+        let stable = self.offsets(partitions, OffsetAt::End)?;
+        let unstable = self.compare_unstable(&starts, &stable, &ends)?;
         let mut comparisons = BTreeMap::from_iter(
             partitions.iter().map(|it| (*it, PartitionComparison::new(self.is_compacted))),
         );
@@ -203,7 +203,9 @@ impl TopicReader<'_> {
             *pair = [pair[SOURCE].max(starts[index][SOURCE]).max(starts[index][TARGET]); 2];
         }
         let (mut comparisons, ends) = (BTreeMap::new(), common(ends, Offset::min));
+        self.set_read_committed(false);
         self.read((positions, &ends), &mut comparisons, PartitionComparison::push)?;
+        self.set_read_committed(true);
         Ok(comparisons)
     }
 
