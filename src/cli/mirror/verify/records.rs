@@ -29,7 +29,7 @@ pub(super) struct TopicReader<'a> {
 }
 
 /// Gives both sides the offset that `pick` chooses.
-fn common(all: &OffsetPairs, pick: fn(Offset, Offset) -> Offset) -> OffsetPairs {
+fn for_both_sides(all: &OffsetPairs, pick: fn(Offset, Offset) -> Offset) -> OffsetPairs {
     all.iter().map(|(index, [one, other])| (*index, [pick(*one, *other); 2])).collect()
 }
 
@@ -149,9 +149,9 @@ impl TopicReader<'_> {
         let mut comparisons = BTreeMap::from_iter(
             partitions.iter().map(|it| (*it, PartitionComparison::new(self.is_compacted))),
         );
-        let mut common_ends = common(&stable, Offset::min);
+        let mut common_ends = for_both_sides(&stable, Offset::min);
         self.read(
-            (common(&starts, Offset::max), &common_ends),
+            (for_both_sides(&starts, Offset::max), &common_ends),
             &mut comparisons,
             PartitionComparison::push,
         )?;
@@ -164,7 +164,7 @@ impl TopicReader<'_> {
                 PartitionComparison::supersede,
             )?;
         }
-        let later_starts = common(&self.offsets(partitions, OffsetAt::Start)?, Offset::max);
+        let later_starts = for_both_sides(&self.offsets(partitions, OffsetAt::Start)?, Offset::max);
         for index in partitions {
             let name = format!("{}-{index}", self.topics[TARGET].name);
             findings.partitions += 1;
@@ -198,11 +198,11 @@ impl TopicReader<'_> {
         ends: &OffsetPairs,
     ) -> Result<BTreeMap<i32, PartitionComparison>, ClientError> {
         let mut positions =
-            common(stable, if self.is_compacted { Offset::max } else { Offset::min });
+            for_both_sides(stable, if self.is_compacted { Offset::max } else { Offset::min });
         for (index, pair) in &mut positions {
             *pair = [pair[SOURCE].max(starts[index][SOURCE]).max(starts[index][TARGET]); 2];
         }
-        let (mut comparisons, ends) = (BTreeMap::new(), common(ends, Offset::min));
+        let (mut comparisons, ends) = (BTreeMap::new(), for_both_sides(ends, Offset::min));
         self.set_read_committed(false);
         self.read((positions, &ends), &mut comparisons, PartitionComparison::push)?;
         self.set_read_committed(true);
