@@ -130,7 +130,10 @@ def follow_changes(mirror: Mirror) -> None:
 def mirror_of_zookeeper(cluster: Cluster) -> str:
     """Each broker of Kafka 2.8 is killed under a mirror. `promote` runs while a node of the target is down."""
     source = ZooKeeperSite(cluster)
-    source.start(*source.lay_out(3, {"log.retention.hours": 1000}))
+    *others, last = source.lay_out(3, {"log.retention.hours": 1000})
+    # The first broker to start becomes the controller.
+    source.start(last)
+    source.start(*others)
     expect("the way that `migrate` offers", json.loads(source.run("migrate", "plan", "--json"))["by"], "mirror")
     cluster.found(STEADY)
     shop, mirror = Shop(source), Mirror(source, cluster).create()

@@ -1,9 +1,11 @@
 """Further clusters in a case. Their node ids overlap those of the first cluster, as at a real second site."""
 
 import subprocess
+from collections.abc import Sequence
 from pathlib import Path
 from types import SimpleNamespace
 
+import wire
 from clients import Failed
 from cluster import Cluster
 from nodes import KafkaNode, Node, java_of
@@ -55,6 +57,15 @@ class ZooKeeperSite(Site):
     def metadata(self, node: Node | None = None, topic: str | None = None) -> SimpleNamespace:
         node = node or self.live("broker")[0]
         return node.call("Metadata", 11, topics=topic and [{"name": topic}], allow_auto_topic_creation=False)
+
+    def ask(self, api: str, version: int, tolerated: Sequence[int] = (), **fields: object) -> SimpleNamespace:
+        """Asks the controller, since these brokers forward no requests to it."""
+
+        def answer() -> SimpleNamespace | None:
+            controller = self.nodes.get(self.metadata().controller_id)
+            return controller and wire.checked(controller.call(api, version, **fields), tolerated)
+
+        return self.wait(api, answer)
 
     def settle(self) -> None:
         self.settle_brokers()
