@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::layout::{CLIENT_PORT, CONTROLLER_PORT, ClusterLayout, endpoint, node_id, node_index};
 use super::network::{SocketId, SocketUser, source_address};
 use super::routes::{FramedRequest, frames};
+use super::saturation::Saturation;
 use super::{ClusterEvent, ClusterWorld, MILLISECOND};
 use crate::client::{
     Client, Consumer, Deleter, Member, Mover, Operator, OperatorRules, PeriodicClient, Prober,
@@ -75,12 +76,13 @@ impl RoutedClient {
 
     /// The longest pause before the client's queued requests are sent. Pauses limit the number of
     /// events in a run.
-    fn pause_nanos_max(&self, winding_down: bool) -> u64 {
+    fn pause_nanos_max(&self, winding_down: bool, saturation: &Saturation) -> u64 {
         match self.client {
             Client::Consumer(_) | Client::Scripted(_) if winding_down && self.client.is_done() => {
                 600 * MILLISECOND
             }
-            Client::Producer(_) | Client::Consumer(_) => 150 * MILLISECOND,
+            Client::Producer(_) => 150 * MILLISECOND * saturation.producer_pause_factor(),
+            Client::Consumer(_) => 150 * MILLISECOND,
             _ => 30 * MILLISECOND,
         }
     }
@@ -218,7 +220,8 @@ impl ClusterWorld<'_> {
         }
         let routed = &self.clients[index];
         if routed.route_at.is_none() && !routed.queued.is_empty() {
-            let nanos = self.prng.below(routed.pause_nanos_max(self.winding_down));
+            let longest = routed.pause_nanos_max(self.winding_down, &self.seen.saturation);
+            let nanos = self.prng.below(longest);
             self.plan_routing(index, nanos);
         }
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::faults::{ClusterFault, Repair};
 use super::layout::{node_id, node_index};
 use super::network::Obstacle;
+use super::saturation::Saturation;
 use super::{ClusterEvent, ClusterWorld, MILLISECOND};
 use crate::check::balanced::{self, SizedPartition};
 use crate::check::kept::Starts;
@@ -84,6 +85,15 @@ impl ClusterWorld<'_> {
             }
             _ => self.check_repaired().map_err(Violation::of("repaired")),
         });
+        if result.is_err()
+            && matches!(expectation, Expectation::Health | Expectation::HealthBefore(_))
+        {
+            self.watch_saturation();
+            if self.now > deadline && self.seen.saturation.try_to_ease(self.now) {
+                deadline = self.now + healed::WITHIN_NANOS;
+                self.expected = Some((expectation, deadline));
+            }
+        }
         match result {
             Err(late) if self.now > deadline => {
                 return self.model.broken(late.property, late.message);
@@ -92,6 +102,7 @@ impl ClusterWorld<'_> {
             Ok(()) => self.model.cluster.get_or_insert_default().is_healing = self.winding_down,
         }
         (self.seen.unknown_loss, self.seen.may_refuse_start) = (None, None);
+        self.seen.saturation = Saturation::default();
         match expectation {
             Expectation::Health => self.plan_next_fault(),
             Expectation::HealthBefore(fault) => self.inject(fault),

@@ -60,7 +60,7 @@ pub(super) struct ClusterLayout {
     pub(super) balance: Option<BalanceConfig>,
     pub(super) has_tight_starts: bool,
     pub(super) pool_interval: Option<core::time::Duration>,
-    shares_connections: bool,
+    pub(super) shares_connections: bool,
     pub(super) balances_replicas: bool,
     pub(super) is_tiered: bool,
     /// If set, healthy disks are alike, and a slow follower rarely leaves for its lag.

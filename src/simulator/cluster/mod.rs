@@ -11,6 +11,7 @@ mod network;
 mod nodes;
 mod old_manifests;
 mod routes;
+mod saturation;
 mod sites;
 mod slow_disks;
 mod story;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::layout::{node_id, node_index};
 use super::losses::CrashHistory;
+use super::saturation::Saturation;
 use super::{ClusterWorld, ShardPlace};
 use crate::check::complete::{CommittedEnds, Holding};
 use crate::check::one_leader::QuorumLeaders;
@@ -47,6 +48,7 @@ pub(super) struct Observations {
     pub(super) last_read_at: u64,
     /// When a check first found an in-sync replica lagging on the node that cannot fetch.
     pub(super) lagging_since: BTreeMap<TopicPartition, u64>,
+    pub(super) saturation: Saturation,
 }
 
 impl ClusterWorld<'_> {
