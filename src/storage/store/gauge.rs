@@ -329,10 +329,12 @@ impl DiskGauge {
         let may_lack_operations =
             is_suspect && rates.bytes < rates.operations * LARGE_OPERATION_BYTES;
         let is_outdated = now >= self.plain_expires;
-        // Large batches are logged only at first. They are then written once without a shortage.
-        let may_settle = !rates.has_long_waits || rates.has_large_batches;
+        // Large batches are logged only at first. They are then written once without a shortage, and
+        // save operations by syncing together. Logging them would cost bytes too.
+        let is_large = rates.has_large_batches;
+        let may_settle = !rates.has_long_waits || is_large;
         let (tried, best) = match (rival, current) {
-            (Some((Nothing, plain)), Bytes) if is_suspect && !rates.beats(plain) => {
+            (Some((Nothing, plain)), Bytes) if is_suspect && !is_large && !rates.beats(plain) => {
                 (Operations, (Nothing, plain))
             }
             (Some((Nothing, _)), Bytes) if may_lack_operations => (Operations, (Bytes, rates)),
@@ -352,6 +354,7 @@ impl DiskGauge {
             (None, Nothing | Operations) if rates.yield_permille() < 900 => {
                 (Bytes, (current, rates))
             }
+            (None, Nothing) if may_lack_operations && is_large => (Bytes, (current, rates)),
             (None, Nothing | Bytes) if may_lack_operations => (Operations, (current, rates)),
             (None, Bytes) if is_outdated && rates.has_long_waits => (Operations, (current, rates)),
             (None, _) if current == Nothing || rates.beats(self.plain) => return current,

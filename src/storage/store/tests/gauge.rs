@@ -310,6 +310,20 @@ fn large_batches_cause_a_trial_only_if_they_stay_logged() {
     }
 }
 
+#[test]
+fn large_batches_that_stall_a_disk_sync_together_instead_of_being_logged() {
+    let mut disk = ModelDisk::default();
+    let shortages = [(); 300].map(|()| {
+        // Partitions that sync alone take smaller writes, and the file system's journal more bytes.
+        let (operations, rate) = if disk.pace.shortage == Bytes { (40, 29) } else { (70, 27) };
+        let work = stalling(operations, [1, rate, rate]);
+        disk.report(WINDOW, &DiskWork { large_batch_bytes: work.unlogged_bytes, ..work });
+        disk.pace.shortage
+    });
+    let windows = |shortage| shortages.iter().filter(|it| **it == shortage).count();
+    assert!(windows(Operations) == 0 && windows(Bytes) > 270, "{shortages:?}");
+}
+
 impl ModelDisk {
     /// Logs 30 MB/s for a window, while `shards` other shards move partitions as fast as they may. The
     /// disk is strained if those take more than `spare` MB/s. Returns their MB/s.
