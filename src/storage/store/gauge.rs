@@ -197,6 +197,9 @@ impl DiskGauge {
             (self.period, self.periods) = (StrainPeriod::default(), 0);
             return;
         }
+        if self.works_off_backlog(window) {
+            self.period = StrainPeriod::default();
+        }
         self.period.windows += 1;
         // The first window still has the writes of the previous decision.
         if self.period.windows > 1 {
@@ -220,6 +223,14 @@ impl DiskGauge {
                 }
             }
         }
+    }
+
+    /// Whether a trial of writing once spends the disk's bytes on the segments of logged batches. It
+    /// would lose by that, and so would each later trial, since logging builds the backlog up again.
+    fn works_off_backlog(&self, window: DiskRates) -> bool {
+        self.pace.shortage == DiskShortage::Bytes
+            && exceeds(window.bytes, window.appended_bytes, 150)
+            && self.rival.is_some_and(|(_, before)| !exceeds(before.bytes, window.bytes, 25))
     }
 
     /// Adjusts the pause if writing once has just lost.

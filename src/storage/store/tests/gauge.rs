@@ -263,6 +263,22 @@ fn the_segment_writes_of_logged_batches_do_not_win_a_trial_of_writing_once() {
     assert_eq!(disk.run(30, FULL_SPEED, (600_000, 300), Bytes), 0, "the trial is repeated");
 }
 
+#[test]
+fn a_trial_of_writing_once_outlasts_the_backlog_of_logged_batches() {
+    for backlog_windows in [3, 20] {
+        let mut disk = ModelDisk::default();
+        assert!(disk.run(30, FULL_SPEED, (60_000, 300), Operations) > 0);
+        // The disk now has operations to spare. Its bytes go to the segments of logged batches first.
+        let mut logged = (0..500).map(|_| {
+            disk.report(WINDOW, &stalling(60, [30, 0, 30]));
+            disk.pace.shortage
+        });
+        assert!(logged.any(|it| it == Bytes));
+        (0..backlog_windows).for_each(|_| disk.report(WINDOW, &stalling(300, [1, 4, 55])));
+        assert_eq!(disk.run(4, FULL_SPEED, (60_000, 3000), Bytes), 100, "{backlog_windows}");
+    }
+}
+
 /// A start, a stall or another program can make the first measurements say anything.
 #[test]
 fn no_misleading_start_keeps_the_gauge_wrong() {
