@@ -119,6 +119,13 @@ impl ClusterWorld<'_> {
         }
     }
 
+    fn watch_saturation(&mut self) {
+        if let Some(image) = self.model.image().filter(|_| self.layout.shares_connections) {
+            let end_of = |id, node| Some(self.nodes[node_index(node)?].replica(id)?.end().offset);
+            self.seen.saturation.watch(self.now, &image, end_of);
+        }
+    }
+
     fn check_repaired(&mut self) -> Result<(), String> {
         let Some((node, rot)) = &self.seen.rotten_segment else { return Ok(()) };
         repaired::check_file(self.nodes[*node].disks.disk(0), rot)?;

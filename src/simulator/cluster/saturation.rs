@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use super::layout::node_index;
-use super::{ClusterWorld, MILLISECOND};
+use super::MILLISECOND;
 use crate::check::partitions_in;
+use crate::metadata::Image;
 use crate::types::{NodeId, Offset, TopicPartition};
 
 /// A lagging replica that has not advanced for this long is stuck or starved.
@@ -32,22 +32,22 @@ impl Saturation {
         self.is_eased |= eases;
         eases
     }
-}
 
-impl ClusterWorld<'_> {
-    pub(super) fn watch_saturation(&mut self) {
-        let Some(image) = self.model.image().filter(|_| self.layout.shares_connections) else {
-            return;
-        };
-        let before = std::mem::take(&mut self.seen.saturation.ends);
-        for (id, state) in partitions_in(&image) {
+    /// `end_of` returns the end of a node's replica, if that node has it.
+    pub(super) fn watch(
+        &mut self,
+        now: u64,
+        image: &Image,
+        end_of: impl Fn(TopicPartition, NodeId) -> Option<Offset>,
+    ) {
+        let before = std::mem::take(&mut self.ends);
+        for (id, state) in partitions_in(image) {
             for node in state.replicas.iter().filter(|it| !state.in_sync_replicas.contains(it)) {
-                let replica = node_index(*node).and_then(|it| self.nodes[it].replica(id));
                 // A replica that is between two shards has not moved.
                 let seen = before.get(&(id, *node)).copied();
-                let end = replica.map(|it| it.end().offset).or(seen.and_then(|(end, _)| end));
-                let entry = seen.filter(|(seen, _)| *seen == end).unwrap_or((end, self.now));
-                self.seen.saturation.ends.insert((id, *node), entry);
+                let end = end_of(id, *node).or(seen.and_then(|(end, _)| end));
+                let entry = seen.filter(|(seen, _)| *seen == end).unwrap_or((end, now));
+                self.ends.insert((id, *node), entry);
             }
         }
     }
