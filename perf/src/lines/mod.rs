@@ -113,7 +113,17 @@ fn pairings(args: &LinesArgs, lines: &[Line]) -> Result<Vec<(Pairing, bool)>> {
             }
         }
     }
+    put_builds_together(&mut all);
     Ok(all)
+}
+
+/// Moves the two builds of each peer next to each other, and otherwise keeps the order. A shared
+/// host changes its speed within minutes, by more than two builds usually differ.
+fn put_builds_together(all: &mut [(Pairing, bool)]) {
+    let layout =
+        |it: &Pairing| (it.workload.clone(), it.peer.trim_end_matches(RELEASED).to_owned());
+    let order: Vec<_> = all.iter().map(|(it, _)| layout(it)).collect();
+    all.sort_by_cached_key(|(it, _)| order.iter().position(|known| *known == layout(it)));
 }
 
 /// Groups the pairings by workload, so that compared peers run back to back. Pairings that cannot
@@ -182,12 +192,27 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn a_resumed_line_keeps_the_peers_of_other_lines_without_turns() {
-        let words = ["lines", "no-regression", "--results", "r", "--resume"];
+    fn pairings_of(words: &[&str]) -> Vec<(Pairing, bool)> {
         let matches = LinesArgs::augment_args(Command::new("lines")).get_matches_from(words);
         let args = LinesArgs::from_arg_matches(&matches).unwrap();
-        let all = pairings(&args, &goals::select(&args.lines).unwrap()).unwrap();
+        pairings(&args, &goals::select(&args.lines).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn the_released_build_takes_its_turn_next_to_ours() {
+        let all = pairings_of(&["lines", "processor", "no-regression"]);
+        let stream = all.iter().filter(|(it, _)| it.workload == "stream");
+        let peers: Vec<_> = stream.map(|(it, _)| it.peer.as_str()).collect();
+        let place = |peer| peers.iter().position(|it| *it == peer).unwrap();
+        let released = peers.iter().filter_map(|it| Some((*it, it.strip_suffix(RELEASED)?)));
+        let distances: Vec<_> =
+            released.map(|(it, ours)| place(it).abs_diff(place(ours))).collect();
+        assert!(distances.len() > 1 && distances.iter().all(|it| *it == 1), "{peers:?}");
+    }
+
+    #[test]
+    fn a_resumed_line_keeps_the_peers_of_other_lines_without_turns() {
+        let all = pairings_of(&["lines", "no-regression", "--results", "r", "--resume"]);
         let kafka = Pairing { workload: "transactions".to_owned(), peer: "kafka".to_owned() };
         assert!(all.contains(&(kafka, false)));
         assert!(all.iter().all(|(it, _)| it.workload != "long-run"));
