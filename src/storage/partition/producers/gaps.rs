@@ -137,7 +137,7 @@ impl Gaps {
 #[cfg(test)]
 mod tests {
     use super::super::tests::{at, header};
-    use super::super::{Producers, SequenceCheck};
+    use super::super::{LeaderTerms, Producers, SequenceCheck};
     use super::*;
     use crate::types::Offset;
 
@@ -191,6 +191,27 @@ mod tests {
         producers.appended(&header(0, 10, 10, 10), &[], at(1));
         producers.truncate(Offset::new(10), known(), at(1));
         assert!(may_close(&mut producers, 0, 20, 1));
+    }
+
+    /// Another leader has taken the batch, and retention has deleted it before this replica could
+    /// fetch it. The producer will never send it again.
+    #[test]
+    fn a_first_batch_that_was_refused_before_the_election_is_not_awaited_for_good() {
+        let terms = Some(LeaderTerms { elected_at: at(2).instant, ..LeaderTerms::default() });
+        let [first, second, third] = [0, 10, 20].map(|sequence| header(0, sequence, 10, 0));
+        for (refused_at, second_again) in
+            [(1, SequenceCheck::Append), (3, SequenceCheck::OutOfOrder)]
+        {
+            let mut producers = Producers::default();
+            producers.refused(&first, at(refused_at));
+            for in_flight in [&second, &third] {
+                assert_eq!(producers.check(in_flight), SequenceCheck::OutOfOrder);
+                assert!(producers.awaits_earlier_batch(in_flight, terms, at(8)));
+            }
+            assert_eq!(producers.check(&first), SequenceCheck::Append);
+            assert_eq!(producers.check(&second), second_again);
+            assert_eq!(producers.check(&third), SequenceCheck::OutOfOrder);
+        }
     }
 
     #[test]

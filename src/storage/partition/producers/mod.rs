@@ -251,7 +251,17 @@ impl Producers {
         // If the producer has already written to this leader, it cannot have sent the missing
         // batches to an earlier one, so the election does not explain the gap.
         let terms = terms.filter(|it| newest.is_none_or(|(_, at)| at.last_offset < it.epoch_start));
-        !goes_back && self.gaps.may_close(header, terms.map(|it| it.elected_at), now.instant)
+        let elected_at = terms.map(|it| it.elected_at);
+        // An earlier leader may have taken the awaited first batch, and retention may have deleted
+        // it before this replica saw it. The producer resends in order, so from now on it is enough
+        // that nothing overtakes this batch.
+        let is_outdated = |it: &Refused| it.is_of(header) && Some(it.at) < elected_at;
+        if newest.is_none() && self.refused.iter().any(is_outdated) {
+            self.refused.retain(|it| !it.is_of(header));
+            self.refused(header, now);
+            return true;
+        }
+        !goes_back && self.gaps.may_close(header, elected_at, now.instant)
     }
 
     /// Notes a refused batch that the client may resend.
