@@ -263,6 +263,18 @@ fn the_segment_writes_of_logged_batches_do_not_win_a_trial_of_writing_once() {
     assert_eq!(disk.run(30, FULL_SPEED, (600_000, 300), Bytes), 0, "the trial is repeated");
 }
 
+/// Just after packing, the checkpoints of the other cores still take most of the disk's operations.
+#[test]
+fn a_trial_that_wrote_less_than_half_the_bytes_is_not_soon_repeated() {
+    let mut disk = ModelDisk::default();
+    let periods = [([2, 0, 0], Operations), ([10, 0, 10], Bytes), ([1, 6, 6], Operations)];
+    for (rates, expected) in periods {
+        (0..3).for_each(|_| disk.report(WINDOW, &stalling(60, rates)));
+        assert_eq!(disk.pace.shortage, expected);
+    }
+    assert_eq!(disk.run(30, FULL_SPEED, (600_000, 300), Bytes), 0);
+}
+
 #[test]
 fn a_trial_of_writing_once_outlasts_the_backlog_of_logged_batches() {
     for backlog_windows in [3, 20] {
