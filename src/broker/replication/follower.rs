@@ -126,6 +126,12 @@ impl<'a> FollowerLog<'a> {
             && self.epochs.latest() < Some(self.leader_epoch)
     }
 
+    /// Whether a clean election may choose this replica. `is_electable` is what this node's image
+    /// says, but a replica with all committed records may be in sync before the image shows it.
+    pub fn is_relied_on(&self, is_electable: bool, leader_high_watermark: Offset) -> bool {
+        is_electable || self.end >= leader_high_watermark
+    }
+
     fn cut_at(&self, offset: Offset) -> Option<LogRepair> {
         match offset {
             _ if offset < Offset::ZERO => None,
@@ -185,8 +191,7 @@ impl<'a> FollowerLog<'a> {
     /// a replica restored from a backup. Discarding such a replica is safe: it lacks committed
     /// records, so no clean election relies on it.
     pub fn may_miss_deletions(&self, replica: &ReturningReplica, batches: &[u8]) -> bool {
-        // A replica with all committed records may be in sync before its own image says so.
-        let is_relied_on = replica.is_electable || self.end >= replica.leader_high_watermark;
+        let is_relied_on = self.is_relied_on(replica.is_electable, replica.leader_high_watermark);
         // A mirror copies gaps that are not committed yet, and gaps of topics without compaction.
         if replica.is_copy && (is_relied_on || !replica.is_compacted) {
             return false;

@@ -308,7 +308,7 @@ impl FetcherHost<'_> {
     ) {
         let (start, end) = (data.log_start, data.high_watermark);
         if start >= self.service.partition(slot).end().offset
-            && let Some(repair) = self.drop_unconfirmed(id, slot, start)
+            && let Some(repair) = self.drop_unconfirmed(id, slot, data)
         {
             return self.repair(id, slot, repair);
         }
@@ -358,11 +358,17 @@ impl FetcherHost<'_> {
     }
 
     #[cold]
-    fn drop_unconfirmed(&self, id: TopicPartition, slot: u32, start: Offset) -> Option<LogRepair> {
-        let log = Some(self.log(slot)).filter(|log| log.is_unconfirmed(start))?;
+    fn drop_unconfirmed(
+        &self,
+        id: TopicPartition,
+        slot: u32,
+        data: &FetchedOffsets,
+    ) -> Option<LogRepair> {
+        let log = Some(self.log(slot)).filter(|log| log.is_unconfirmed(data.log_start))?;
+        let is_relied_on = log.is_relied_on(self.is_electable(id), data.high_watermark);
         match self.service.partition(slot).settings.tiering.is_on() {
             // The next fetch is then out of range, which restores the producers from the bucket.
-            true => (!self.is_electable(id)).then_some(LogRepair::Truncate(log.high_watermark)),
+            true => (!is_relied_on).then_some(LogRepair::Truncate(log.high_watermark)),
             // The log end stays, because the replica may be in sync.
             false => Some(LogRepair::BeginAnew(log.end)),
         }
