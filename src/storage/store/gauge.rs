@@ -238,11 +238,11 @@ impl DiskGauge {
         use DiskShortage::{Bytes, Operations};
         match (kept, tried) {
             _ if self.pace.shortage == Bytes => {}
-            // Each such trial all but stops the producers. A disk that wrote half the bytes is not short
-            // of them. One that wrote as many as before may only have been busy with the segments of
-            // logged batches.
+            // Each such trial all but stops the producers. A disk that stalls on less than half the
+            // bytes is not short of bytes. A disk that wrote as many bytes as before may only have been
+            // busy with the segments of logged batches.
             ((Operations, logged), (Bytes, once))
-                if exceeds(logged.bytes, once.bytes, 100)
+                if once.has_long_waits && exceeds(logged.bytes, once.bytes, 100)
                     || exceeds(logged.appended_bytes, once.appended_bytes, 250)
                         && exceeds(logged.bytes, once.bytes, 25) =>
             {

@@ -276,6 +276,19 @@ fn a_trial_that_wrote_less_than_half_the_bytes_is_not_soon_repeated() {
 }
 
 #[test]
+fn a_trial_that_lost_to_a_dip_in_the_load_is_soon_repeated() {
+    let mut disk = ModelDisk::default();
+    let dip = stalling(300, [1, 20, 20]).without_waits();
+    let logged = DiskWork { longest_wait: WINDOW / 4, ..stalling(60, [30, 0, 30]) };
+    let periods = [stalling(60, [2, 0, 0]), logged, dip];
+    for (work, expected) in periods.iter().zip([Operations, Bytes, Operations]) {
+        (0..3).for_each(|_| disk.report(WINDOW, work));
+        assert_eq!(disk.pace.shortage, expected);
+    }
+    assert!(disk.run(30, FULL_SPEED, (60_000, 3000), Bytes) >= 60);
+}
+
+#[test]
 fn a_trial_of_writing_once_outlasts_the_backlog_of_logged_batches() {
     for backlog_windows in [3, 20] {
         let mut disk = ModelDisk::default();
