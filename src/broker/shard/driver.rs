@@ -356,6 +356,11 @@ impl Shard {
         self.node.as_deref().map(ClusterNode::image)
     }
 
+    /// The active controller's image, which includes its uncommitted decisions.
+    pub fn controller_image(&self) -> Option<&Arc<Image>> {
+        self.node.as_deref()?.controller_image()
+    }
+
     pub fn disk_conditions(&self) -> &DiskConditions {
         &self.service.leading().disks.conditions
     }

@@ -1,5 +1,7 @@
 //! Disks that stay slow or hung for long enough that their replicas give way.
 
+use std::collections::BTreeMap;
+
 use super::ending::Expectation;
 use super::faults::{ClusterFault, ClusterFaultKind, Repair};
 use super::layout::{node_id, node_index};
@@ -11,7 +13,7 @@ use crate::metadata::{Image, PartitionState};
 use crate::partition::{Durability, Partition};
 use crate::prng::Prng;
 use crate::replication::DiskCondition;
-use crate::types::TopicPartition;
+use crate::types::{NodeId, TopicPartition};
 
 const SECOND: u64 = 1000 * MILLISECOND;
 pub(super) const WITHIN_NANOS: u64 = 30 * SECOND;
@@ -39,6 +41,9 @@ pub(super) struct SlowDiskFaults {
     pub(super) tenures: LeaderTenures,
     /// A bit for each node that has had a hung disk, which needs only one successor.
     hung_nodes: u32,
+    /// The last metadata offset at which a controller had each broker fenced. The fencing and the
+    /// broker's return may be committed together, and no committed image then shows it.
+    fenced_at: BTreeMap<NodeId, u64>,
 }
 
 impl SlowDiskFaults {
@@ -182,9 +187,18 @@ impl ClusterWorld<'_> {
             u32::from(self.worst_disk(node) == DiskCondition::Hung) << node;
     }
 
+    pub(super) fn note_fencings(&mut self, node: usize) {
+        let Some(image) = self.nodes[node].shard(0).and_then(|it| it.controller_image()) else {
+            return;
+        };
+        let fenced = image.brokers.values().filter(|it| it.is_fenced);
+        self.slow_disks.fenced_at.extend(fenced.map(|it| (it.id, image.at.index)));
+    }
+
     /// Checks an election if it is a handover from a slow disk.
     pub(super) fn watch_election(
         &mut self,
+        before: &Image,
         image: &Image,
         id: TopicPartition,
         old: &PartitionState,
@@ -199,6 +213,7 @@ impl ClusterWorld<'_> {
             && self.nodes[leader].has_sound_disks()
             && self.nodes[leader].replica(id).is_some_and(|it| !it.replica.lacks_space)
             && image.is_active(old.leader)
+            && self.slow_disks.fenced_at.get(&old.leader).is_none_or(|at| *at <= before.at.index)
             && (new.partition_epoch, &new.replicas) == (old.partition_epoch + 1, &old.replicas)
             && !new.in_sync_replicas.contains(&old.leader);
         if !is_handover {

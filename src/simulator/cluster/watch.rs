@@ -70,6 +70,7 @@ impl ClusterWorld<'_> {
         self.watch_site(place);
         if place.shard == 0 {
             self.note_hung_disks(place.node);
+            self.note_fencings(place.node);
             self.watch_metadata(place.node);
         } else {
             self.watch_standalone_image(place);
@@ -220,7 +221,7 @@ impl ClusterWorld<'_> {
             let Some(old) = before.partition(id) else { continue };
             let is_elected = state.leader_epoch != old.leader_epoch && state.leader != NO_LEADER;
             self.report.cluster.count_change(old, state);
-            self.watch_election(image, id, old);
+            self.watch_election(before, image, id, old);
             if state.replicas != old.replicas {
                 self.seen.last_move_at = self.now;
                 let leaves_fenced =
