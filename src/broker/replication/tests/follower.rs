@@ -162,6 +162,15 @@ fn an_earlier_leaders_uncommitted_records_that_end_at_the_leaders_log_start_are_
     assert_eq!([check(9, 13, 15), check(8, 15, 15), check(8, 13, 14)], [false; 3]);
 }
 
+#[test]
+fn a_log_that_reaches_the_high_watermark_is_relied_on_before_the_image_says_so() {
+    let epochs = [(LeaderEpoch::new(8), Offset::ZERO)].into_iter().collect();
+    let is_relied_on = |(is_electable, committed)| {
+        log(0, 15, &epochs).is_relied_on(is_electable, Offset::new(committed))
+    };
+    assert_eq!([(false, 15), (true, 16), (false, 16)].map(is_relied_on), [true, true, false]);
+}
+
 /// A batch of three records.
 fn batch(base: i64, epoch: i32) -> Vec<u8> {
     let (base_offset, leader_epoch) = (Offset::new(base), LeaderEpoch::new(epoch));

@@ -213,7 +213,7 @@ impl Producers {
 
     /// Checks a batch of a producer whose sequence is unknown, as after expiry or retention. As in
     /// Kafka, any sequence is accepted, with one exception. If an earlier batch of the producer was
-    /// refused, later batches are out of order until that one is resent.
+    /// refused, later batches are out of order while that one is awaited.
     fn check_first(&self, header: &BatchHeader) -> SequenceCheck {
         let refused = self.refused.iter().find(|refused| refused.is_of(header));
         let overtakes = refused.is_some_and(|it| is_after(header.base_sequence, it.base_sequence));
@@ -236,7 +236,8 @@ impl Producers {
     }
 
     /// Whether the batches missing before this out-of-order batch are expected to be resent.
-    /// `terms` is set if the partition had another leader before this one.
+    /// `terms` is set if the partition had another leader before this one. If an unknown producer's
+    /// batch is awaited since before the election, this batch takes its place.
     pub fn awaits_earlier_batch(
         &mut self,
         header: &BatchHeader,
