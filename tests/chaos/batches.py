@@ -14,11 +14,11 @@ TRANSACTIONAL, CONTROL = 0x10, 0x20
 Batch = collections.namedtuple("Batch", "base end epoch bytes")
 
 
-def build(value, producer=None, age_ms=0, count=1):
-    """A batch of equal records without a key. With a producer id it begins a transaction."""
+def build(value, producer=None, age_ms=0, count=1, flags=TRANSACTIONAL):
+    """A batch of equal records without a key. With a producer id it is that producer's first, and has `flags`."""
     records = [b"\0\0" + varint(at << 1) + b"\x01" + varint(len(value) << 1) + value + b"\0" for at in range(count)]
     now = int(time.time() * 1000) - age_ms
-    attributes, identity = (0, (-1, -1, -1)) if producer is None else (TRANSACTIONAL, (producer, 0, 0))
+    attributes, identity = (0, (-1, -1, -1)) if producer is None else (flags, (producer, 0, 0))
     body = struct.pack(">hiqqqhii", attributes, count - 1, now, now, *identity, count)
     body += b"".join(varint(len(record) << 1) + record for record in records)
     return struct.pack(">qiibI", 0, len(body) + 9, -1, 2, crc32c.crc32c(body)) + body

@@ -73,6 +73,8 @@ struct FollowedPartition {
     /// Set once `step` has been sent to the leader. Until then, responses refer to an earlier step
     /// and must be ignored (KAFKA-18991).
     is_sent: bool,
+    /// Set from the first fetch step in this epoch. Any fetch can put the replica in sync.
+    has_fetched: bool,
     /// The token of the last report of `step` to a carrier. `None` if the partition was followed
     /// anew since.
     reported: Option<u64>,
@@ -132,6 +134,7 @@ impl ReplicaFetcher {
                 leader_epoch,
                 step: FollowerStep::Rest,
                 is_sent: false,
+                has_fetched: false,
                 reported: None,
                 pause: RetryPause::default(),
                 committed: Range::default(),
@@ -173,9 +176,14 @@ impl ReplicaFetcher {
             FollowerStep::Settle => _ = self.unsettled.insert(id),
             FollowerStep::LookUp(lookup) => _ = self.lookups.insert(id, lookup),
             FollowerStep::PauseUntil(until) => _ = self.paused.insert((until, id)),
-            FollowerStep::Fetch(_) | FollowerStep::Rest => {}
+            FollowerStep::Fetch(_) => followed.has_fetched = true,
+            FollowerStep::Rest => {}
         }
         self.changed.insert(id);
+    }
+
+    pub fn has_fetched(&self, id: TopicPartition) -> bool {
+        self.partitions.get(&id).is_some_and(|it| it.has_fetched)
     }
 
     /// Pauses a partition after a failure. Returns whether the failures are persistent.

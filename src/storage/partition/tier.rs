@@ -27,8 +27,8 @@ pub struct ReplicaTier {
     pub compared_in: Option<LeaderEpoch>,
     /// Set on a follower that has just looked for uploaded records to skip.
     pub has_looked: bool,
-    /// Set on a follower whose log ends before the leader's local log begins, to the start of that
-    /// log. The follower cannot go on without the bucket's answer.
+    /// The start of the leader's local log, on a follower whose log ends before it, or at it with
+    /// unconfirmed records. The follower cannot go on without the bucket's answer.
     pub gap_end: Option<Offset>,
     /// The log start offset when tiering was turned on, if that happened in this run; otherwise 0.
     /// The bucket is not expected to have earlier records.

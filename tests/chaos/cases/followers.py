@@ -1,10 +1,12 @@
 """Followers whose logs cannot simply be continued, with either kind of broker on the other side."""
 
 import admin
+import batches
 import codes
 import faults
 import wire
 from cases import case
+from cases.tiering import EAGER, TIERED, wait_uploaded
 from cluster import PATIENT, expect
 from judge import compare_replicas
 from nodes import CLIENT_PORT, KafkaNode
@@ -58,8 +60,39 @@ def truncate_segments(cluster, leader, follower):
     expect("the former leader's records", admin.read(cluster, topic), ["common", "successor"])
 
 
+def return_after_upload(cluster, deposed, successor):
+    """A deposed leader's log ends with an uncommitted batch, exactly where its successor's local log begins."""
+    def first_batch(value):
+        producer = cluster.ask("InitProducerId", 4, transactional_id=None).producer_id
+        return batches.build(value, producer, flags=0)
+
+    def send(node, batch, timeout_ms=30_000):
+        data = [{"name": topic, "partition_data": [{"records": batch}]}]
+        response = node.call("Produce", 11, seconds=60, acks=-1, timeout_ms=timeout_ms, topic_data=data)
+        return response.responses[0].partition_responses[0]
+
+    topic, uncommitted, committed = "uploaded", first_batch(b"retried"), first_batch(b"successor")
+    admin.create(cluster, topic, [[deposed.id, successor.id]], ALONE | TIERED)
+    admin.write(cluster, topic, "common")
+    successor.drop([deposed], f"tcp sport {CLIENT_PORT}")
+    expect("the unreplicated write", send(deposed, uncommitted, 300).error_code, codes.REQUEST_TIMED_OUT)
+    with faults.stopped(cluster, deposed):
+        cluster.wait("the successor's write", lambda: wire.checked(send(successor, committed)))
+        successor.heal()
+        end = wait_uploaded(cluster, topic)
+        # In its next epoch, the successor no longer knows where the logs diverge.
+        successor.stop()
+        cluster.start(successor)
+        expect("the deposed leader's log end", batches.stored(deposed.replica(topic, 0))[-1].end, end)
+    for leader, follower in ((deposed, successor), (successor, deposed)):
+        move(cluster, topic, leader, follower)
+        for batch in (committed, uncommitted):
+            cluster.wait("the retry", lambda to=leader, it=batch: wire.checked(send(to, it)))
+        expect(f"the records after retries to {leader}", admin.read(cluster, topic), ["common", "successor", "retried"])
+    admin.delete(cluster, topic)
+
+
 def repair_both(cluster, first, second):
-    cluster.start(first, second)
     for leader, follower in ((first, second), (second, first)):
         begin_within_batch(cluster, leader, follower)
         truncate_segments(cluster, leader, follower)
@@ -70,17 +103,23 @@ def repair_both(cluster, first, second):
 
 @case("chaos", MUTUAL_TLS)
 def repaired_logs(cluster):
-    """A replica returns after its removal, begins within a batch, follows deletions, and truncates segments."""
-    cluster.settings |= PATIENT
-    return repair_both(cluster, cluster.add(2, controllers=[2]), cluster.add(1, "broker", [2]))
+    """A replica returns after an upload or its removal, begins within a batch, and follows deletions and cuts."""
+    (cluster.folder / "bucket").mkdir()
+    cluster.settings |= PATIENT | EAGER | {
+        "checkpoint.interval.ms": None,
+        "remote.log.storage.system.enable": "true", "remote.log.storage.url": f"file://{cluster.folder}/bucket",
+    }
+    first, second = cluster.start(cluster.add(2, controllers=[2]), cluster.add(1, "broker", [2]))
+    return_after_upload(cluster, second, first)
+    return repair_both(cluster, first, second)
 
 
 @case("long")
 def repaired_beside_kafka(cluster):
-    """The same with a Kafka broker as the leader, and as the follower."""
+    """The repairs without a bucket, with a Kafka broker as the leader, and as the follower."""
     cluster.settings |= PATIENT
     first, kafka = cluster.add(2, controllers=[2]), cluster.add(1, "broker", [2], KafkaNode)
     cluster.start(first)
     kafka.format(cluster_id=first.identity("cluster.id"))
     first.stop()
-    return repair_both(cluster, first, kafka)
+    return repair_both(cluster, *cluster.start(first, kafka))

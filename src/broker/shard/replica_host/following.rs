@@ -179,6 +179,10 @@ impl FetcherHost<'_> {
                 self.fetcher.set_step(id, FollowerStep::PauseUntil(now.after(pause)));
                 continue;
             }
+            if committed.end == Offset::ZERO && self.looks_before_fetching(id, slot) {
+                self.fetcher.set_step(id, FollowerStep::LookUp(OffsetLookup::LogStart));
+                continue;
+            }
             let position = self.log(slot).position(committed.start);
             let pause = (position.offset < committed.end).then(|| self.pause(id, committed.end));
             let step = match pause.flatten() {
@@ -187,6 +191,17 @@ impl FetcherHost<'_> {
             };
             self.fetcher.set_step(id, step);
         }
+    }
+
+    /// Whether a tiered replica first has to learn if the leader can compare its last records. If
+    /// not, it needs the producers from the bucket, and a fetch could put it in sync without them.
+    #[cold]
+    fn looks_before_fetching(&self, id: TopicPartition, slot: u32) -> bool {
+        let log = self.log(slot);
+        self.service.partition(slot).settings.tiering.is_on()
+            && log.is_unconfirmed(log.end)
+            && !self.is_electable(id)
+            && !self.fetcher.has_fetched(id)
     }
 
     /// Times a partition's wait for its disk. Returns a pause if the fetcher should go on without it.
@@ -365,12 +380,13 @@ impl FetcherHost<'_> {
         data: &FetchedOffsets,
     ) -> Option<LogRepair> {
         let log = Some(self.log(slot)).filter(|log| log.is_unconfirmed(data.log_start))?;
-        let is_relied_on = log.is_relied_on(self.is_electable(id), data.high_watermark);
         match self.service.partition(slot).settings.tiering.is_on() {
+            // An electable replica has all committed records, so these are the uploaded ones.
+            true if self.is_electable(id) => None,
             // The next fetch is then out of range, which restores the producers from the bucket.
-            true => (!is_relied_on).then_some(LogRepair::Truncate(log.high_watermark)),
+            true if log.end < data.high_watermark => Some(LogRepair::Truncate(log.high_watermark)),
             // The log end stays, because the replica may be in sync.
-            false => Some(LogRepair::BeginAnew(log.end)),
+            _ => Some(LogRepair::BeginAnew(log.end)),
         }
     }
 
@@ -412,6 +428,16 @@ impl FetcherHost<'_> {
         offset: Option<Offset>,
     ) {
         let Some(slot) = self.slot(id) else { return };
+        let end = self.log(slot).end;
+        if let Some(start) = offset.filter(|it| lookup == OffsetLookup::LogStart && *it <= end)
+            && self.looks_before_fetching(id, slot)
+        {
+            if start == end {
+                return self.cross_gap(id, slot, start);
+            }
+            let position = self.log(slot).position(start);
+            return self.fetcher.set_step(id, FollowerStep::Fetch(position));
+        }
         match offset.map(|offset| self.log(slot).out_of_range(lookup, offset)) {
             Some(Some(LogRepair::BeginAnew(start)))
                 if lookup == OffsetLookup::LogStart
@@ -448,7 +474,7 @@ impl FetcherHost<'_> {
         true
     }
 
-    /// Restarts a tiered log that ends before `start`, where the leader's local log begins.
+    /// Restarts a tiered log that has no record from `start` on, where the leader's local log begins.
     fn cross_gap(&mut self, id: TopicPartition, slot: u32, start: Offset) {
         if self.service.partition_mut(slot).tier.must_ask_before(start) {
             self.ask_bucket(id);

@@ -162,9 +162,10 @@ impl TieringHost<'_> {
         let partition = self.service.partition_mut(slot);
         partition.tier.has_looked = true;
         let (start, own_end) = (partition.log.start_offset(), partition.end().offset);
+        let needs_producers = start == own_end || partition.tier.gap_end == Some(own_end);
         // Only a manifest that the leader has claimed is known to agree with its log.
         let gains = |end: &UploadedEnd| {
-            (end.offset > own_end || (end.offset == own_end && start == own_end))
+            (end.offset > own_end || (end.offset == own_end && needs_producers))
                 && end.leader_epoch == epoch
                 && end.producers.is_some()
                 && partition.settings.tiering.is_on()
