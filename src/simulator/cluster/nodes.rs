@@ -285,7 +285,9 @@ impl ClusterWorld<'_> {
         }
         core.turn_at = None;
         let (arrivals, mut wishes) = (std::mem::take(&mut core.arrivals), Vec::new());
+        let removed = self.removed_leaders(place);
         for arrival in arrivals {
+            self.watch_removed_leaders(place, &removed);
             match arrival {
                 ShardArrival::Input(input) => self.handle(place, *input, &mut wishes),
                 ShardArrival::Readable(socket) => self.read_socket(place, socket, &mut wishes),

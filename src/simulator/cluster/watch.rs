@@ -131,6 +131,30 @@ impl ClusterWorld<'_> {
         }
     }
 
+    /// The partitions that a shard still leads, although its node is no longer a replica.
+    pub(super) fn removed_leaders(&self, place: ShardPlace) -> Vec<TopicPartition> {
+        let shard =
+            self.nodes[place.node].shard(place.shard).filter(|_| self.as_stranger.is_none());
+        let (Some(shard), Some(image)) = (shard, self.model.image()) else { return Vec::new() };
+        let led = shard.store().partitions().filter(|it| it.is_leader()).map(|it| it.id);
+        let own = node_id(place.node);
+        led.filter(|id| image.partition(*id).is_some_and(|it| !it.replicas.contains(&own)))
+            .collect()
+    }
+
+    /// Such a leader can commit records and drop its replica within one turn.
+    pub(super) fn watch_removed_leaders(&mut self, place: ShardPlace, removed: &[TopicPartition]) {
+        for id in removed {
+            let (replica, image) = (self.nodes[place.node].replica(*id), self.model.image());
+            if replica.is_some_and(|it| self.seen.committed.note(node_id(place.node), it))
+                && let Some(state) = image.as_ref().and_then(|it| it.partition(*id))
+            {
+                let result = self.check_complete(*id, state, None);
+                self.model.judge("complete", result);
+            }
+        }
+    }
+
     fn watch_site(&mut self, place: ShardPlace) {
         if let Some(shard) = self.layout.site.and(self.nodes[place.node].shard(place.shard))
             && let Err(it) = self.model.site.observe((place.node, place.shard), shard)
