@@ -102,7 +102,29 @@ impl Manifest {
         limit_epoch: Option<LeaderEpoch>,
     ) -> usize {
         let epoch = self.segments.last().map(|it| it.name.leader_epoch).unwrap_or_default();
-        self.adopt_since(limit_epoch.map_or(epoch, |it| it.min(epoch)), unnamed, Some(limit))
+        let since = limit_epoch.map_or(epoch, |it| it.min(epoch));
+        let count = self.adopt_since(since, unnamed, Some(limit));
+        count + limit_epoch.map_or(0, |it| self.continue_with_uploads_of(it, unnamed, limit))
+    }
+
+    /// Goes on with the segments of the leader of `epoch`, where a later leader has uploaded only a
+    /// part of them again. Segments that overlap them are set aside.
+    fn continue_with_uploads_of(
+        &mut self,
+        epoch: LeaderEpoch,
+        unnamed: &[RemoteSegment],
+        limit: Offset,
+    ) -> usize {
+        let own =
+            Vec::from_iter(unnamed.iter().copied().filter(|it| it.name.leader_epoch == epoch));
+        let next =
+            own.iter().filter(|it| it.name.base_offset <= self.end && self.end < it.end_offset);
+        let Some(from) = next.map(|it| it.name.base_offset.max(self.start)).max() else { return 0 };
+        if self.end >= limit || self.cut_needs_pages(from) {
+            return 0;
+        }
+        self.cut(from);
+        self.adopt_since(epoch, &own, Some(limit)) + self.adopt_since(epoch, unnamed, Some(limit))
     }
 
     fn adopt_since(

@@ -237,6 +237,27 @@ fn earlier_uploads_continue_later_ones_if_the_local_log_continues_their_epoch() 
     }
 }
 
+/// The local log starts at 40 with a record of epoch 3, and the manifest was claimed in epoch 6.
+#[test]
+fn the_local_logs_leader_fills_a_hole_after_a_later_leaders_shorter_upload() {
+    let adopted = |named: &[(i64, i64, i32)], found: &[(i64, i64, i32)]| {
+        let mut it = Manifest { leader_epoch: LeaderEpoch::new(6), ..manifest(&[0]) };
+        it.segments.extend(named.iter().copied().map(unnamed));
+        it.end = it.segments.last().unwrap().end_offset;
+        let found = Vec::from_iter(found.iter().copied().map(unnamed));
+        it.adopt_from_earlier_leaders(&found, Offset::new(40), Some(LeaderEpoch::new(3)));
+        let it = Manifest::decode(&it.encode()).unwrap();
+        (ends(&it.segments[1..]), ends(&it.set_aside))
+    };
+    let same_end = [(10, 20, 3), (10, 20, 4), (20, 40, 3)];
+    assert_eq!(adopted(&[], &same_end), (vec![20, 40], vec![]));
+    assert_eq!(adopted(&[], &[(10, 40, 3), (10, 25, 4)]), (vec![40], vec![25]));
+    assert_eq!(adopted(&[(10, 25, 4)], &[(10, 30, 3), (30, 40, 5)]), (vec![30, 40], vec![25]));
+    assert_eq!(adopted(&[(10, 25, 4)], &[(20, 40, 3)]), (vec![20, 40], vec![25]));
+    // Another leader's log may have been cut since.
+    assert_eq!(adopted(&[(10, 25, 4)], &[(10, 40, 2)]), (vec![25], vec![]));
+}
+
 #[test]
 fn records_that_a_later_leader_may_have_cut_are_not_adopted() {
     let adopted = |found: &[(i64, i64, i32)], local_epoch| {
