@@ -130,6 +130,8 @@ pub struct Log {
     /// Base offset of the segment that the durable checkpoint names. Recovery does not depend on
     /// earlier segments.
     checkpointed: Offset,
+    /// The same for the checkpoint before that one, which startup takes if the newer is damaged.
+    checkpointed_before: Offset,
     sealing: VecDeque<Sealing>,
     active: Option<Active>,
     tail: Tail,
@@ -166,6 +168,7 @@ impl Log {
             removals: Removals::default(),
             is_claimed: false,
             checkpointed: Offset::ZERO,
+            checkpointed_before: Offset::ZERO,
             sealing: VecDeque::new(),
             active: None,
             tail: Tail::default(),
@@ -433,9 +436,9 @@ impl Log {
 
     /// Notes that a checkpoint has become durable. `base` is the segment that contains the
     /// checkpoint's [`Log::synced`] place. Recovery no longer reads earlier segments, so they may
-    /// now be replaced or removed.
+    /// now be removed.
     pub fn set_checkpointed(&mut self, base: Offset, queue: &mut DiskQueue<'_>) {
-        self.checkpointed = base;
+        (self.checkpointed_before, self.checkpointed) = (self.checkpointed.min(base), base);
         self.remove_old(queue);
     }
 

@@ -27,9 +27,15 @@ impl Log {
         self.tail.start_segment(base, chunks);
     }
 
-    /// The segments that may be compacted: sealed, and before the durable checkpoint.
+    /// The segments that may be compacted: sealed, and before both durable checkpoints. Recovery
+    /// cuts a segment at its checkpoint's position, which means nothing in a rewritten file.
     pub fn compactable(&self) -> impl Iterator<Item = &SealedSegment> {
-        self.sealed.iter().filter(|segment| segment.base_offset < self.checkpointed)
+        self.sealed.iter().filter(|segment| segment.base_offset < self.checkpointed_before)
+    }
+
+    /// Whether only the newer checkpoint has passed some segment.
+    pub fn awaits_second_checkpoint(&self) -> bool {
+        self.checkpointed_before < self.checkpointed
     }
 
     /// Replaces the consecutive segments `old` with `new`.

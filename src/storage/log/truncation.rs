@@ -106,6 +106,7 @@ impl Log {
         self.tail.clear(chunks);
         (self.active, self.stopped, self.durable_end) = (None, Some(cut), cut);
         self.checkpointed = self.checkpointed.min(base);
+        self.checkpointed_before = self.checkpointed_before.min(base);
         self.layout += 1;
         self.awaits_first_commit = false;
         let mut steps = VecDeque::from([FileStep::List]);

@@ -558,13 +558,19 @@ impl Store {
         {
             self.tails.relieve(&mut self.table);
         }
+        let mut holds_up_compaction = false;
         for (slot, partition) in self.table.iter_mut().filter(|(_, it)| it.lane() == lane) {
             // Recovery no longer needs the segments before the one that the checkpoint refers to.
             let segment = partition.recorded_segment();
             if segment > Offset::ZERO && self.directories.is_online(partition.log.log_directory()) {
                 partition.log.set_checkpointed(segment, &mut self.out.queue(Owner::Log(slot)));
+                holds_up_compaction |= partition.compaction_awaits_checkpoint();
             }
             partition.producers.expire(now, self.config.producer_expiry);
+        }
+        // A lane with changes has its next checkpoint after the interval anyway.
+        if holds_up_compaction && self.table.changed(lane).is_empty() {
+            self.committer.want_checkpoint(lane, &mut self.out);
         }
     }
 }

@@ -127,6 +127,10 @@ impl Partition {
         })
     }
 
+    pub(in crate::store) fn compaction_awaits_checkpoint(&self) -> bool {
+        self.settings.cleanup.compact && self.log.awaits_second_checkpoint()
+    }
+
     /// The dirty fraction of the bytes that could be compacted now; `None` if the topic is not
     /// compacted.
     pub fn dirty_ratio(&self, now: Timestamp) -> Option<f64> {
@@ -284,6 +288,7 @@ impl Compactor {
             return;
         }
         self.looked = Some(now.instant);
+        ask_for_second_checkpoints(directories, table);
         for slot in self.in_turn(now, table) {
             let partition = &table[slot];
             let map_bytes_max = self.map_bytes_max.unwrap_or(config.compaction.map_bytes_max);
@@ -480,6 +485,20 @@ impl Compactor {
         });
         under_way.give_up();
         Ok(())
+    }
+}
+
+/// An idle lane has no next checkpoint, which a topic may need once it is set to be compacted.
+fn ask_for_second_checkpoints(directories: &Directories, table: &mut PartitionTable) {
+    let waiting = table.iter().filter(|(slot, partition)| {
+        partition.compaction_awaits_checkpoint()
+            && table.is_listed(*slot)
+            && directories.is_online(partition.log.log_directory())
+    });
+    for slot in waiting.map(|(slot, _)| slot).collect::<Vec<_>>() {
+        if table.changed(table[slot].lane()).is_empty() {
+            table.mark_changed(slot);
+        }
     }
 }
 

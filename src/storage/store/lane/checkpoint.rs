@@ -154,7 +154,7 @@ fn served_by(lane: LaneIndex, directories: &Directories, table: &PartitionTable)
 
 impl Committer {
     /// Starts a lane's next checkpoint early. The first log stands in for a closed lane.
-    pub(super) fn want_checkpoint(&mut self, lane: LaneIndex, out: &mut Outputs) {
+    pub(crate) fn want_checkpoint(&mut self, lane: LaneIndex, out: &mut Outputs) {
         if !self.lanes.are_several() {
             return out.want_checkpoint();
         }

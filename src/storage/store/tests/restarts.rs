@@ -51,6 +51,42 @@ fn a_segment_is_due_for_compaction_by_its_first_batch() {
     }
 }
 
+/// Startup takes the older checkpoint if the newer is damaged, and cuts the segment that it names.
+#[test]
+fn a_segment_is_compacted_only_when_both_checkpoints_name_a_later_one() {
+    let checkpoints = |world: &World| world.store.figures().checkpoint_time.count();
+    for is_compacted_from_creation in [true, false] {
+        let mut world = World::new();
+        world.store.config.compaction.enabled = true;
+        let mut settings = settings();
+        settings.log.segment_age_max = Duration::from_millis(1000);
+        settings.cleanup.compact = is_compacted_from_creation;
+        let slot = world.add_partition_with(0, settings);
+        for (sequence, millis) in [(0, 0), (1, 1001)] {
+            world.set_millis(millis);
+            assert_eq!(world.append(slot, sequence), Outcome::Pending);
+            world.settle();
+        }
+        let before = checkpoints(&world);
+        world.store.out.want_checkpoint();
+        while checkpoints(&world) < before + 1 {
+            assert!(world.turn());
+        }
+        assert_eq!(world.store.partition(slot).log.compactable().count(), 0);
+        world.settle();
+        // The second checkpoint of an idle log does not wait for the interval.
+        let compactable = world.store.partition(slot).log.compactable().count();
+        assert_eq!(compactable, usize::from(is_compacted_from_creation));
+        world.store.table[slot].settings.cleanup.compact = true;
+        for _ in 0..3 {
+            world.now.instant = world.now.instant.after(Duration::from_secs(3601));
+            world.settle();
+        }
+        assert!(world.refused.contains(&slot), "no compaction has begun");
+        assert_eq!(checkpoints(&world), before + 2);
+    }
+}
+
 /// The bytes of write-ahead log files after 768 KiB were appended to one partition.
 fn zeroed_bytes(first_checkpoint_bytes: u64) -> u64 {
     let mut world = World::starting(0);

@@ -54,7 +54,9 @@ fn compaction_gives_way_to_a_truncation_and_claims_the_segments() {
     let (mut it, mut compactor) = (Inputs::new(), Compactor::default());
     it.add_segments(3);
     it.table[SLOT].settings.cleanup.compact = true;
-    it.table[SLOT].log.set_checkpointed(Offset::new(2), &mut it.out.queue(Owner::Log(SLOT)));
+    for _ in 0..2 {
+        it.table[SLOT].log.set_checkpointed(Offset::new(2), &mut it.out.queue(Owner::Log(SLOT)));
+    }
     it.table[SLOT].claim(Claim::Truncation);
     compactor.begin_next(false, it.now, &it.config, &it.directories, &mut it.table, &mut it.out);
     assert_eq!(compactor.compacting(), None);
