@@ -245,6 +245,9 @@ impl Store {
         let limits = self.config.compaction;
         let due = self.compactor.deadline(&limits).is_some_and(|due| due <= now.instant);
         if self.is_recovered && due {
+            if self.compactor.compacting().is_none() && self.moves.end_wait_for_compaction() {
+                self.continue_moves(now);
+            }
             let Self { config, directories, table, out, .. } = self;
             self.compactor.begin_next(self.roles.is_member(), now, config, directories, table, out);
             self.continue_compaction(now);

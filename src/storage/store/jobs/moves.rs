@@ -96,6 +96,9 @@ pub(crate) struct Moves {
     under_way: Option<RunningMove>,
     /// The last partition whose move was attempted. The next search starts after it.
     tried: TopicPartition,
+    /// The partition that the last search passed over because it was being compacted. The next
+    /// search tries it first.
+    compacted: Option<TopicPartition>,
     /// When to continue the current move or begin the next, unless a disk result does so earlier.
     next_turn: Instant,
     bytes_per_second: u64,
@@ -221,6 +224,16 @@ impl Moves {
         self.under_way.is_none() && !self.wanted.is_empty() && self.next_turn <= now
     }
 
+    /// Call between two compactions, since the periodic search may never fall there. Returns whether
+    /// a move has waited for the first, and is due now.
+    pub(crate) fn end_wait_for_compaction(&mut self) -> bool {
+        let has_waited = self.compacted.is_some() && self.under_way.is_none();
+        if has_waited {
+            self.next_turn = Instant::new(0);
+        }
+        has_waited
+    }
+
     /// Continues the current move.
     pub(crate) fn advance(
         &mut self,
@@ -261,7 +274,12 @@ impl Moves {
     ) {
         self.next_turn = now.instant.after(PAUSE);
         let behind = (Bound::Excluded(self.tried), Bound::Unbounded);
-        let wanted = self.wanted.range(behind).chain(&self.wanted);
+        let first = self.compacted.and_then(|id| self.wanted.get_key_value(&id));
+        let is_compacted = |id: &TopicPartition| {
+            table.slot(*id).is_some_and(|slot| table.has_claim(slot, Claim::Compaction))
+        };
+        self.compacted = self.wanted.keys().copied().find(is_compacted);
+        let wanted = first.into_iter().chain(self.wanted.range(behind)).chain(&self.wanted);
         let mut found = wanted.filter_map(|(id, target)| {
             let (slot, target) = (table.slot(*id)?, directories.log_directory(*target)?);
             table[slot].has_free_segments().then(|| (*id, slot, target.clone()))

@@ -79,6 +79,20 @@ fn the_third_cold_read_of_one_offset_raises_a_suspicion_unless_scrubbing_is_off(
 }
 
 #[test]
+fn a_move_that_has_waited_for_a_compaction_is_due_when_that_ends() {
+    let (mut it, mut moves) = (Inputs::new(), Moves::new(1));
+    it.table[SLOT].claim(Claim::Compaction);
+    moves.want_move(it.id, Some(OTHER_DIRECTORY), &mut it.table, &mut it.out);
+    moves.begin_move(it.now, &it.directories, &mut it.table, &mut it.out);
+    assert!(!moves.is_running() && !moves.is_due(it.now.instant));
+    it.table[SLOT].release(Claim::Compaction);
+    assert!(moves.end_wait_for_compaction() && moves.is_due(it.now.instant));
+    moves.begin_move(it.now, &it.directories, &mut it.table, &mut it.out);
+    assert!(it.table.has_claim(SLOT, Claim::Move));
+    assert!(!moves.end_wait_for_compaction());
+}
+
+#[test]
 fn a_move_pauses_appends_until_either_decision() {
     for is_moved in [false, true] {
         let (mut it, mut moves) = (Inputs::new(), Moves::new(1));
