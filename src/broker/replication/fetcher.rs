@@ -73,7 +73,7 @@ struct FollowedPartition {
     /// Set once `step` has been sent to the leader. Until then, responses refer to an earlier step
     /// and must be ignored (KAFKA-18991).
     is_sent: bool,
-    /// Set from the first fetch step in this epoch. Any fetch can put the replica in sync.
+    /// Set from the first fetch step in this epoch, or since [`ReplicaFetcher::start_over`].
     has_fetched: bool,
     /// The token of the last report of `step` to a carrier. `None` if the partition was followed
     /// anew since.
@@ -180,6 +180,14 @@ impl ReplicaFetcher {
             FollowerStep::Rest => {}
         }
         self.changed.insert(id);
+    }
+
+    /// Forgets the partition's fetches in this epoch, and the offsets that they returned.
+    pub fn start_over(&mut self, id: TopicPartition) {
+        self.set_step(id, FollowerStep::Settle);
+        if let Some(followed) = self.partitions.get_mut(&id) {
+            (followed.has_fetched, followed.committed) = (false, Range::default());
+        }
     }
 
     pub fn has_fetched(&self, id: TopicPartition) -> bool {

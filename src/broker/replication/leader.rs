@@ -349,6 +349,7 @@ impl Leadership {
             || offset >= facts.log_end
                 && (facts.lacks_space || self.in_sync_count() < self.in_sync_min());
         // A follower with an older log start offset would bring deleted records back if elected.
+        // The check also excludes a log that ends at the leader's start with uncommitted records.
         let has_deleted = position.log_start >= facts.log_start;
         if may_join && is_welcome && has_deleted && facts.now >= self.proposes_from {
             self.propose(facts.image, |it| it.is_in_sync || it.id == id);

@@ -71,6 +71,16 @@ fn the_next_fetch_waits_for_the_commit_and_names_only_what_has_changed() {
 }
 
 #[test]
+fn a_partition_that_starts_over_is_treated_as_one_that_never_fetched() {
+    let (mut fetcher, id) = (parked(), partition(3));
+    respond(&mut fetcher, 7);
+    fetcher.set_committed(id, Offset::new(5)..Offset::new(9));
+    fetcher.start_over(id);
+    assert_eq!([id, partition(4)].map(|it| fetcher.has_fetched(it)), [false, true]);
+    assert_eq!(fetcher.next_unsettled(at(1001)), Some((id, Offset::ZERO..Offset::ZERO)));
+}
+
+#[test]
 fn a_fetch_has_the_configured_limits() {
     let mut fetcher = parked();
     respond(&mut fetcher, 0);

@@ -194,7 +194,8 @@ impl FetcherHost<'_> {
     }
 
     /// Whether a tiered replica first has to learn if the leader can compare its last records. If
-    /// not, it needs the producers from the bucket, and a fetch could put it in sync without them.
+    /// not, it needs the producers from the bucket. Meanwhile it must not fetch, or the high watermark
+    /// would wait for it. A lookup also makes the leader claim the manifest.
     #[cold]
     fn looks_before_fetching(&self, id: TopicPartition, slot: u32) -> bool {
         let log = self.log(slot);
@@ -323,9 +324,9 @@ impl FetcherHost<'_> {
     ) {
         let (start, end) = (data.log_start, data.high_watermark);
         if start >= self.service.partition(slot).end().offset
-            && let Some(repair) = self.drop_unconfirmed(id, slot, data)
+            && self.drops_unconfirmed(id, slot, start)
         {
-            return self.repair(id, slot, repair);
+            return;
         }
         self.fetcher.set_committed(id, start..end);
         let log = &self.service.partition(slot).log;
@@ -372,22 +373,21 @@ impl FetcherHost<'_> {
         self.fetcher.progressed(id);
     }
 
+    /// Returns whether the log is being replaced, because the leader cannot compare its last records.
+    /// The log end never moves back, since an earlier fetch may have put the replica in sync.
     #[cold]
-    fn drop_unconfirmed(
-        &self,
-        id: TopicPartition,
-        slot: u32,
-        data: &FetchedOffsets,
-    ) -> Option<LogRepair> {
-        let log = Some(self.log(slot)).filter(|log| log.is_unconfirmed(data.log_start))?;
+    fn drops_unconfirmed(&mut self, id: TopicPartition, slot: u32, leader_start: Offset) -> bool {
+        let log = self.log(slot);
+        let (is_unconfirmed, end) = (log.is_unconfirmed(leader_start), log.end);
         match self.service.partition(slot).settings.tiering.is_on() {
+            _ if !is_unconfirmed => return false,
             // An electable replica has all committed records, so these are the uploaded ones.
-            true if self.is_electable(id) => None,
-            // The next fetch is then out of range, which restores the producers from the bucket.
-            true if log.end < data.high_watermark => Some(LogRepair::Truncate(log.high_watermark)),
-            // The log end stays, because the replica may be in sync.
-            _ => Some(LogRepair::BeginAnew(log.end)),
+            true if self.is_electable(id) => return false,
+            // The leader's start has moved since the lookup.
+            true => self.fetcher.start_over(id),
+            false => self.repair(id, slot, LogRepair::BeginAnew(end)),
         }
+        true
     }
 
     fn may_miss_deletions(&mut self, slot: u32, batches: &[u8], committed: Offset) -> bool {
