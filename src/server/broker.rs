@@ -6,8 +6,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Receiver, channel};
-use std::thread::{self, JoinHandle};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::thread::{self, JoinHandle, ThreadId};
 
 use millstream_bucket::{Bucket, CacheFiles};
 use rustix::process::{Resource, getrlimit};
@@ -90,6 +90,16 @@ impl fmt::Display for StartError {
 
 impl std::error::Error for StartError {}
 
+/// Reports the end of the thread that drops it, also after a panic.
+struct EndNotice(Sender<ThreadId>);
+
+impl Drop for EndNotice {
+    fn drop(&mut self) {
+        // Sending fails only if the broker was dropped without a wait.
+        let _ = self.0.send(thread::current().id());
+    }
+}
+
 /// A running broker.
 pub struct Broker {
     cores: Vec<JoinHandle<io::Result<(Exit, Pulse)>>>,
@@ -100,6 +110,7 @@ pub struct Broker {
     wakers: Vec<Waker>,
     observer: Observer,
     serving: Receiver<DriverChoice>,
+    ends: Receiver<ThreadId>,
     /// The data directory's lock, held as long as the broker runs.
     lock: File,
 }
@@ -130,7 +141,7 @@ impl Broker {
             Workers::start(paths, security.has_logins()).map_err(StartError::Core)?;
         let bucket = start_bucket(&configs[0], closer)?;
         let stop = Arc::new(AtomicBool::new(false));
-        let (serving_sender, serving) = channel();
+        let ((serving_sender, serving), (end_sender, ends)) = (channel(), channel());
         let numa_nodes: Arc<[u16]> = placement.numa_nodes.as_slice().into();
         let slots = Arc::new(Slots::new(connections_max()));
         let loads: Arc<[PublishedLoad]> =
@@ -154,7 +165,9 @@ impl Broker {
             let (cpus, bucket) = (placement.shards[index].clone(), bucket.clone());
             let (drivers, totals) = (Arc::clone(&drivers), totals.clone());
             let config = ShardConfig { numa_nodes: Arc::clone(&numa_nodes), ..config };
+            let end_sender = end_sender.clone();
             let run = move || {
+                let _notice = EndNotice(end_sender);
                 bind(&cpus);
                 let (limits, shard) = (SendLimits::of(&config), Shard::new(config));
                 let core = Core {
@@ -183,7 +196,7 @@ impl Broker {
             let core = thread::Builder::new().name(name).spawn(run).map_err(StartError::Core)?;
             cores.push(core);
         }
-        Ok(Self { cores, stopped: Vec::new(), counts, stop, wakers, observer, serving, lock })
+        Ok(Self { cores, stopped: Vec::new(), counts, stop, wakers, observer, serving, ends, lock })
     }
 
     /// Waits until every shard accepts connections. Returns the slowest of their drivers, which
@@ -241,10 +254,9 @@ impl Broker {
     /// Fails if a shard did not stop cleanly. The process should then exit at once, which is safe
     /// because only durable data has been acknowledged.
     pub fn wait(mut self) -> Result<(), StartError> {
-        while !self.cores.is_empty() {
-            let ended = self.cores.iter().position(JoinHandle::is_finished);
-            let Some(ended) = ended else {
-                thread::sleep(std::time::Duration::from_millis(5));
+        while let Ok(id) = self.ends.recv() {
+            // A core that ended during startup has been joined already.
+            let Some(ended) = self.cores.iter().position(|it| it.thread().id() == id) else {
                 continue;
             };
             match self.why_ended(ended) {

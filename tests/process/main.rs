@@ -24,6 +24,7 @@ mod file_systems;
 mod full;
 mod history;
 mod hung_disk;
+mod idle;
 mod lives;
 mod mount;
 mod names;
@@ -107,6 +108,7 @@ const TESTS: &[(&str, Test)] = &[
         "more_cores_than_before_start_on_a_full_disk",
         full::more_cores_than_before_start_on_a_full_disk,
     ),
+    ("the_main_thread_sleeps_until_the_stop", idle::the_main_thread_sleeps_until_the_stop),
     ("the_start_names_its_driver", drivers::the_start_names_its_driver),
     ("a_damaged_snapshot_ends_the_start", damage::a_damaged_snapshot_ends_the_start),
     ("a_segment_that_cannot_be_read_is_told_of", damage::a_segment_that_cannot_be_read_is_told_of),
