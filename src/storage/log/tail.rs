@@ -65,6 +65,15 @@ pub(super) struct Tail {
     size: ChunkSize,
 }
 
+/// Like `partition_point`, but tries the last item first. Most reads want the newest batch, and each
+/// step of a binary search is a cache miss.
+fn count_leading<T>(items: &VecDeque<T>, is_leading: impl Fn(&T) -> bool) -> usize {
+    match items.back().is_some_and(&is_leading) {
+        true => items.len(),
+        false => items.partition_point(is_leading),
+    }
+}
+
 impl Tail {
     /// Base offset of the segment of the oldest chunk.
     pub(super) fn first_segment(&self) -> Option<Offset> {
@@ -263,7 +272,7 @@ impl Tail {
 
     /// Finds the batch that holds `offset`, if that batch starts in memory.
     pub(super) fn find(&self, offset: Offset) -> Option<Found> {
-        let behind = self.marks.partition_point(|mark| mark.offset <= offset);
+        let behind = count_leading(&self.marks, |mark| mark.offset <= offset);
         let mark = self.marks.get(behind.checked_sub(1)?)?;
         let mut position = mark.position;
         loop {
@@ -320,8 +329,7 @@ impl Tail {
     /// is none.
     fn chunk_at(&self, segment_base_offset: Offset, position: Position) -> usize {
         let key = (segment_base_offset, position);
-        let after =
-            self.chunks.partition_point(|chunk| (chunk.segment_base_offset, chunk.position) <= key);
+        let after = count_leading(&self.chunks, |it| (it.segment_base_offset, it.position) <= key);
         after.checked_sub(1).unwrap_or(self.chunks.len())
     }
 
