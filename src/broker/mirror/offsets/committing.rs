@@ -4,6 +4,7 @@ use core::mem::take;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use super::fetching::OffsetFetches;
 use super::{MEMORY_BYTES_MAX, OffsetRound, OffsetWait, TOO_MANY, coordinator_of};
 use crate::coordinator::group::{CopiedOffset, GroupError, OffsetCopy, Request, Response};
 use crate::mirror::rounds::source::metadata_call;
@@ -142,6 +143,7 @@ impl OffsetCommits {
         &mut self,
         facts: &SyncFacts<'_>,
         round: &mut OffsetRound,
+        fetches: &OffsetFetches,
     ) -> RoundProgress {
         if round.in_flight() == 0 {
             self.stage = match self.stage {
@@ -150,7 +152,9 @@ impl OffsetCommits {
                     let topics =
                         self.wanted_topics().into_iter().filter_map(|it| facts.image.topic(it));
                     let names = Vec::from_iter(topics.map(|it| &*it.name));
-                    round.call(facts.any_source, metadata_call(Some(&names)), OffsetWait::Topics);
+                    for broker in fetches.coordinators() {
+                        round.call(broker, metadata_call(Some(&names)), OffsetWait::Topics);
+                    }
                     CommitStage::CheckingTopics
                 }
                 _ if self.wanted_ends.is_empty() => CommitStage::Committing,
@@ -183,7 +187,8 @@ impl OffsetCommits {
         self.wanted_ends.iter().map(|it| it.topic).collect_tree()
     }
 
-    /// Offsets are read by name. They are the copied topic's if the source has it afterwards.
+    /// Offsets are read by name. They are the copied topic's if their coordinators have it
+    /// afterwards. Another broker may not know yet that the topic was recreated.
     pub(super) fn topics_listed(
         &mut self,
         facts: &SyncFacts<'_>,

@@ -112,6 +112,11 @@ impl OffsetFetches {
         self.queues.entry(broker.clone()).or_default().unread.push_back((group, expected_rows));
     }
 
+    /// The brokers that have answered.
+    pub(super) fn coordinators(&self) -> impl Iterator<Item = &Address> {
+        self.queues.iter().filter(|(_, it)| it.version.is_some()).map(|(broker, _)| broker)
+    }
+
     /// Afterwards, each broker with unread groups has a call in flight.
     pub(super) fn send(&mut self, round: &mut OffsetRound) {
         for (broker, queue) in &mut self.queues {

@@ -177,7 +177,7 @@ impl RoundWork for OffsetCopier {
                 Call::new(0..=3, &FindCoordinatorRequest { key: &group, ..Default::default() });
             round.call(facts.any_source, call, OffsetWait::Coordinator(group));
         }
-        let progress = pass.commits.commit(facts, round);
+        let progress = pass.commits.commit(facts, round, &pass.fetches);
         if progress == RoundProgress::Ended {
             *pass = OffsetPass::default();
         }

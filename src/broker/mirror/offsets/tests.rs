@@ -28,6 +28,9 @@ struct GroupSource {
     protocol_type: &'static str,
     offset: i64,
     topic_id: Uuid,
+    /// The broker at the bootstrap address still has the topic with `SOURCE_ID`.
+    has_stale_bootstrap: bool,
+    is_stale: bool,
     is_pending: bool,
     list_error: i16,
     coordinator_error: i16,
@@ -43,8 +46,15 @@ impl ScriptedSource for GroupSource {
         }
     }
 
+    fn addressed(&mut self, is_bootstrap: bool) {
+        self.is_stale = is_bootstrap && self.has_stale_bootstrap;
+    }
+
     fn respond(&mut self, api: ApiKey, version: i16, request: &[u8]) -> Vec<u8> {
         let mut body = match api {
+            ApiKey::Metadata if self.is_stale => {
+                metadata_response(version, request, &["t"], SOURCE_ID)
+            }
             ApiKey::Metadata => metadata_response(version, request, &["t"], self.topic_id),
             ApiKey::ListGroups => {
                 let names = Vec::from_iter((0..self.groups).map(|it| it.to_string()));
@@ -230,9 +240,11 @@ fn a_round_is_incomplete_while_a_coordinator_of_the_source_is_away() {
 
 #[test]
 fn a_recreated_topic_changes_no_offset() {
-    let mut it = OffsetFixture::copied();
-    it.source.topic_id = Uuid::from_halves(8, 8);
-    assert_eq!([1, 70].map(|offset| it.after_commit_of(offset)), [Some(50); 2]);
+    for is_stale in [false, true] {
+        let mut it = OffsetFixture::copied();
+        (it.source.topic_id, it.source.has_stale_bootstrap) = (Uuid::from_halves(8, 8), is_stale);
+        assert_eq!([1, 70].map(|offset| it.after_commit_of(offset)), [Some(50); 2]);
+    }
     let mut it = OffsetFixture::copied();
     it.set(TopicMirror::SOURCE_TOPIC, "");
     assert_eq!([1, 70].map(|offset| it.after_commit_of(offset)), [Some(50); 2]);

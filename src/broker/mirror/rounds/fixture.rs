@@ -27,6 +27,8 @@ const ROUND_TRIP: Duration = Duration::from_millis(80);
 pub(crate) trait ScriptedSource {
     fn newest_version(&self, api: ApiKey) -> i16;
     fn respond(&mut self, api: ApiKey, version: i16, request: &[u8]) -> Vec<u8>;
+    /// Tells whether the next request goes to the bootstrap address or to the listed broker.
+    fn addressed(&mut self, _is_bootstrap: bool) {}
 }
 
 pub(crate) fn encoded<'a>(message: &impl Message<'a>, version: i16) -> Vec<u8> {
@@ -150,8 +152,8 @@ impl<W: RoundWork, S: ScriptedSource> RoundFixture<W, S> {
 
     fn feed(&mut self, input: impl FnOnce(&mut SyncRounds<W>, &SyncFacts<'_>)) {
         let Self { now, image, topics, mirror, rounds, .. } = self;
-        let (node, any_source) = (NodeId::new(0), &Address::default());
-        let source_brokers = &BTreeMap::from([(node, any_source.clone())]);
+        let (node, any_source) = (NodeId::new(0), &Address { port: 1, ..Address::default() });
+        let source_brokers = &BTreeMap::from([(node, Address::default())]);
         input(
             rounds,
             &SyncFacts { now: *now, node, image, topics, mirror, any_source, source_brokers },
@@ -208,7 +210,8 @@ impl<W: RoundWork, S: ScriptedSource> RoundFixture<W, S> {
         for output in outputs {
             let body;
             let (token, answer) = match output {
-                SyncOutput::Call { call, token, .. } => {
+                SyncOutput::Call { to, call, token } => {
+                    self.source.addressed(to != Address::default());
                     let (version, request) =
                         call.newest_of(&(0..=self.source.newest_version(call.api()))).unwrap();
                     body = self.source.respond(call.api(), version, request);
