@@ -195,7 +195,9 @@ impl MirrorPair<'_, '_> {
         }
         let [own, wanted] = [(self.target, id), (self.source, at_source)]
             .map(|(it, id)| it.model.site.offsets.get(&id).copied());
-        copied_offsets::check_end(own, wanted, facts.copy).map_err(self.blame("copied_offsets", id))
+        let has_fallen = self.source.model.site.fallen_offsets.contains(&at_source);
+        copied_offsets::check_end(own, wanted, has_fallen, facts.copy)
+            .map_err(self.blame("copied_offsets", id))
     }
 }
 
