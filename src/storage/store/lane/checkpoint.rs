@@ -328,7 +328,10 @@ impl Committer {
     ) {
         let is_quiet =
             self.lanes.open().all(|lane| lane.wal().is_idle()) && self.deferred.is_empty();
-        if self.lanes[lane].checkpointer.stop != StopPhase::Running || !is_quiet {
+        if self.lanes[lane].checkpointer.stop != StopPhase::Running
+            || !is_quiet
+            || self.handovers.delays_stop(lane)
+        {
             return;
         }
         self.lanes[lane].checkpointer.stop = StopPhase::Closing;

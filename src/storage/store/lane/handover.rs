@@ -65,6 +65,8 @@ struct Arrival {
     is_inherited: bool,
     /// Checkpoints since the arrival.
     checkpoints: u32,
+    /// The checkpoints by which the arrival has delayed a stop.
+    stop_delays: u32,
 }
 
 #[derive(Debug, Default)]
@@ -106,6 +108,7 @@ impl Handovers {
             covering_slots: 0,
             is_inherited: false,
             checkpoints: 0,
+            stop_delays: 0,
         });
     }
 
@@ -133,6 +136,18 @@ impl Handovers {
 
     pub(super) fn awaits_checkpoint(&self, lane: LaneIndex) -> bool {
         self.arrivals.iter().any(|it| it.lane == lane)
+    }
+
+    /// Whether a stopping lane runs another checkpoint before its last, to release other shards. Their
+    /// stop may need room in the log files that they keep for this lane's arrivals.
+    pub(super) fn delays_stop(&mut self, lane: LaneIndex) -> bool {
+        let mut delays = false;
+        for it in self.arrivals.iter_mut().filter(|it| it.lane == lane) {
+            if matches!(it.source, PreviousLog::Shard(_)) && it.stop_delays < PROMPT_CHECKPOINTS {
+                (it.stop_delays, delays) = (it.stop_delays + 1, true);
+            }
+        }
+        delays
     }
 
     /// Notes for each of a lane's arrivals whether the checkpoint about to be written can recover

@@ -70,6 +70,21 @@ fn the_source_is_released_only_when_both_slots_of_the_target_have_the_partition(
     assert_eq!(checkpoints(&target) - before, 2);
 }
 
+/// The source's own stop may wait for room in the log files that it keeps for the target.
+#[test]
+fn a_target_releases_the_source_before_it_stops() {
+    let ((mut source, slot), mut target) = (source(), store());
+    target.store.take_over(SOURCE, vec![source.store.give_away(slot, TARGET)]);
+    target.disk.lengths.extend(source.disk.lengths.clone());
+    target.store.stop(target.now);
+    target.settle();
+    let events = target.store.events();
+    assert!(
+        matches!(events[..], [.., StoreEvent::TransferDurable(_, SOURCE), StoreEvent::Stopped]),
+        "{events:?}"
+    );
+}
+
 #[test]
 fn a_partition_is_not_at_rest_before_its_commit_is_durable() {
     let (mut source, slot) = source();
