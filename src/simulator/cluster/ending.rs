@@ -331,7 +331,8 @@ impl ClusterWorld<'_> {
             let (_, start, bytes) = &replicas[rank % replicas.len()];
             let key = (id.topic, id.partition.get());
             let log = contents::decode(bytes, self.layout.cleanup.compacts());
-            all.insert(key, log.map_err(Violation::of("contents"))?);
+            let blame = |what| Violation::of("contents")(format!("{}: {what}", self.name_of(*id)));
+            all.insert(key, log.map_err(blame)?);
             starts.insert(key, *start);
         }
         check::refused::check_and_remove(&self.model, &mut all)
