@@ -1,7 +1,7 @@
 //! The clients' model of transactions. An outcome is unknown until there is evidence: the response
 //! to EndTxn, a record that a reader sees or skips, or a group's offset.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::check::stable::StableBounds;
 use super::model::{Identity, Key};
@@ -49,6 +49,8 @@ pub(super) struct KnownId {
     pub(super) fenced_before: u64,
     /// When each client last got an epoch; `u64::MAX` while it is asking for one.
     pub(super) claims: BTreeMap<u32, u64>,
+    /// The partitions to which a client has sent a late marker of this id.
+    pub(super) late_markers: BTreeSet<(&'static str, i32)>,
     pub(super) offsets: Vec<OffsetWrite>,
     /// If this id's producer copies records: the input offset at which it finished.
     pub(super) copied_to: Option<i64>,
@@ -67,6 +69,8 @@ pub(super) struct TransactionModel {
     pub(super) high_watermarks: BTreeMap<Key, i64>,
     /// Set once the wall clocks of the nodes disagree.
     pub(super) clocks_differ: bool,
+    /// Set if partitions forget a producer between two of its transactions.
+    pub(super) producers_expire: bool,
     /// For each producer, the coordinator epoch in its most recently read marker.
     pub(super) coordinator_epochs: BTreeMap<i64, i32>,
     /// Requests that the network delays, each with the time at which it arrives.

@@ -39,13 +39,14 @@ use super::model::{ClusterModel, Model};
 use super::report::{RunReport, Violation};
 use crate::check::stranger::LocalStarts;
 use crate::partitions::Job;
-use crate::plan::Plan;
+use crate::plan::{Feature, Plan};
 use crate::prng::Prng;
 use crate::security::{AccessHistory, allows_everyone, mechanism};
 use crate::shard::{Input, LoginCheck};
 use crate::shares::ShareModel;
 use crate::size::RunSize;
 use crate::tier::BucketDone;
+use crate::transactions::TransactionModel;
 
 pub use self::census::{CensusRows, take_census};
 pub use self::faults::{ClusterFault, ClusterFaultKind, cluster_faults};
@@ -161,6 +162,10 @@ impl<'a> ClusterWorld<'a> {
                 cleanup: layout.cleanup,
                 shares: ShareModel::new(&layout.shares),
                 has_replicas: true,
+                transactions: TransactionModel {
+                    producers_expire: plan.has(Feature::ProducerExpiry),
+                    ..Default::default()
+                },
                 cluster,
                 access: layout.is_secured.then(|| AccessHistory::new(allows_everyone(plan.seed))),
                 ..Model::default()

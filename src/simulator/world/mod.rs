@@ -272,6 +272,7 @@ impl World {
         if directories.len() > 1 {
             self.add_client(Client::Periodic(PeriodicClient::new(Mover::new(directories))));
         }
+        self.model.transactions.producers_expire = self.config.plan.has(Feature::ProducerExpiry);
         if self.config.plan.has(Feature::Transactions) {
             self.make_transactional_clients();
         }

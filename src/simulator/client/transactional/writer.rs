@@ -279,6 +279,16 @@ impl TransactionWriter {
             Some(ErrorCode::OutOfOrderSequenceNumber) if self.outcome == StepOutcome::Failed => {
                 return Ok(StepOutcome::Failed);
             }
+            // A late marker gives an expired producer an earlier epoch. As in Kafka, the current epoch
+            // must then begin at sequence 0.
+            Some(ErrorCode::OutOfOrderSequenceNumber)
+                if view.model.transactions.producers_expire
+                    && view.model.transactions.ids[self.role.id]
+                        .late_markers
+                        .contains(&partition) =>
+            {
+                return Ok(StepOutcome::Failed);
+            }
             // This can happen to a fenced producer. If a log truncation removes the marker that
             // fenced it, the broker restores its state from a snapshot that has only its last
             // batch. So treat this error like a fencing error.
@@ -353,6 +363,7 @@ impl TransactionWriter {
             (0, ..) => delay(view, |round| session.end(round, commit)),
             (1, Some(partition), Some(epoch)) => {
                 delay(view, |round| session.write_marker(round, *partition, commit, epoch));
+                view.model.transactions.id(self.role.id).late_markers.insert(*partition);
                 self.expects_refusal = true;
             }
             _ => {}
