@@ -79,14 +79,17 @@ pub(super) struct DiskRates {
     pub(super) has_long_waits: bool,
     /// Set if waits of either kind covered two thirds of the time.
     pub(super) is_busy: bool,
-    /// Set if the longer waits strained the disk, and its commits were small. They end in padding,
-    /// so gathering them saves both operations and bytes.
+    /// Set if the longer waits strained the disk.
+    pub(super) stalls: bool,
+    /// Set if the disk stalled, and its commits were small. They end in padding, so gathering them
+    /// saves both operations and bytes.
     pub(super) stalls_on_small_commits: bool,
 }
 
 impl DiskRates {
     pub(super) fn of(work: &DiskWork, time: Duration) -> Self {
         let rate = |count: u64| (u128::from(count) * 1_000_000 / time.as_micros().max(1)) as u64;
+        let stalls = work.waited[1] >= time / 100 * STRAINS[1].1;
         Self {
             operations: rate(work.operations),
             bytes: rate(work.log_bytes + work.segment_bytes),
@@ -97,7 +100,8 @@ impl DiskRates {
             has_large_batches: work.large_batch_bytes > (work.log_bytes + work.unlogged_bytes) / 2,
             has_long_waits: work.waited[1] >= time / 3,
             is_busy: work.waited[0] >= time * 2 / 3,
-            stalls_on_small_commits: work.waited[1] >= time / 100 * STRAINS[1].1
+            stalls,
+            stalls_on_small_commits: stalls
                 && work.log_bytes + work.unlogged_bytes < work.operations * SMALL_COMMIT_BYTES / 2,
         }
     }

@@ -8,6 +8,7 @@ use core::num::NonZeroU64;
 use core::time::Duration;
 
 use super::allowance::MaintenanceAllowance;
+use super::ceiling::OperationsCeiling;
 use super::disk_work::{DiskRates, DiskWork, STRAINS, exceeds};
 use crate::config::DiskShortage;
 use crate::types::{Instant, ShardId};
@@ -74,6 +75,7 @@ pub struct DiskGauge {
     fixed: Option<DiskShortage>,
     pace: DiskPace,
     allowance: MaintenanceAllowance,
+    ceiling: OperationsCeiling,
     /// When a shard last reported an operation or a wait.
     used_at: Instant,
     /// The current window's work, by shard.
@@ -81,6 +83,8 @@ pub struct DiskGauge {
     window_begun: Instant,
     period: StrainPeriod,
     calm_windows: u32,
+    /// Consecutive windows in which the gap has shrunk.
+    shrinks: u32,
     /// Calm windows since the last one with hardly any load.
     loaded_windows: u32,
     /// During a trial: the previous shortage, and the rates with it.
@@ -151,7 +155,7 @@ impl DiskGauge {
             self.continue_period(now, is_strained, &all, time);
         }
         if is_strained {
-            self.strained(&all)
+            self.strained(now, &all, rates)
         } else {
             self.allowance.calm((time.as_millis() / WINDOW.as_millis()) as u64);
             self.calm(now, &all, time)
@@ -267,7 +271,7 @@ impl DiskGauge {
                     || was_carried
                     || self.prompt_windows >= PROMPT_PERIODS * WINDOWS_PER_PERIOD
             }
-            // The gap shrinks until the disk stalls again, or the shortage ends.
+            // A trial would only stall the disk again. The shortage also ends once the gap is gone.
             DiskShortage::Operations if self.plain.stalls_on_small_commits && !rates.is_busy => {
                 now >= self.plain_expires
             }
@@ -277,10 +281,15 @@ impl DiskGauge {
         }
     }
 
-    fn strained(&mut self, work: &DiskWork) {
-        self.calm_windows = 0;
+    fn strained(&mut self, now: Instant, work: &DiskWork, rates: DiskRates) {
         // The gap never grows past a wait that producers have anyway.
         let (gap, wait) = (self.pace.gap, work.longest_wait.min(GAP_MAX));
+        let is_relapse = self.calm_windows > 0 && !gap.is_zero() && self.rival.is_none();
+        // A crawling disk gets no ceiling, because the long gap would outlast its recovery.
+        if is_relapse && rates.stalls && rates.operations >= FEW_OPERATIONS {
+            self.ceiling.stalled(now, rates.operations, wait);
+        }
+        (self.calm_windows, self.shrinks) = (0, 0);
         self.pace.gap = match self.pace.shortage {
             DiskShortage::Nothing => Duration::ZERO,
             _ => (gap + gap / 4).clamp(wait / 4, wait).max(gap - gap / 16),
@@ -288,9 +297,9 @@ impl DiskGauge {
     }
 
     /// Shortens the gap ever faster, so that it stays close to what a steady load needs, and yet is
-    /// gone some seconds after the disk has recovered.
+    /// gone some seconds after the disk has recovered, unless a ceiling holds it.
     fn calm(&mut self, now: Instant, work: &DiskWork, time: Duration) {
-        let rate = DiskRates::of(work, time).record_bytes;
+        let DiskRates { record_bytes: rate, operations, .. } = DiskRates::of(work, time);
         self.loaded_windows =
             if rate < FEW_BYTES { 0 } else { self.loaded_windows.saturating_add(1) };
         if self.pace.shortage == DiskShortage::Nothing {
@@ -301,9 +310,14 @@ impl DiskGauge {
             }
             return;
         }
+        let gap_min = self.ceiling.calm(now, operations, self.pace.gap);
         for _ in 0..(time.as_millis() / WINDOW.as_millis()).min(100) {
             self.calm_windows = self.calm_windows.saturating_add(1);
-            self.pace.gap -= self.pace.gap * self.calm_windows.min(100) / 100;
+            self.shrinks = (self.shrinks + 1).min(100);
+            self.pace.gap -= self.pace.gap * self.shrinks / 100;
+        }
+        if self.pace.gap < gap_min && self.rival.is_none() {
+            (self.pace.gap, self.shrinks) = (gap_min, 0);
         }
         let would_strain = self.pace.shortage == DiskShortage::Bytes
             && exceeds(rate, self.plain.record_bytes, 10)

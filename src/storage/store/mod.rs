@@ -19,6 +19,7 @@ mod allowance;
 mod append;
 mod appending;
 mod background;
+mod ceiling;
 mod copies;
 mod directories;
 mod disk_work;

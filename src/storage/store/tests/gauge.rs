@@ -138,7 +138,7 @@ fn a_light_load_of_small_commits_is_gathered_on_a_disk_that_runs_out_of_operatio
             disk.report(WINDOW, &work);
             stalled_windows += u32::from(wanted > commits);
         }
-        assert!(stalled_windows <= 20, "{load} B/s: {stalled_windows} of 300 windows stalled");
+        assert!(stalled_windows <= 5, "{load} B/s: {stalled_windows} of 300 windows stalled");
         // Rare stalls of a disk that has recovered keep the gap open, but not the shortage.
         for window in 0..600 {
             let wait = if window % 10 == 0 { WINDOW / 4 } else { Duration::ZERO };

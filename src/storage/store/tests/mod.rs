@@ -1,5 +1,6 @@
 //! Tests of a store on a full device, and while it drains earlier write-ahead logs.
 
+mod ceiling;
 mod following;
 mod gauge;
 mod lanes;
