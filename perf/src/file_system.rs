@@ -4,6 +4,7 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use rustix::thread::{UnshareFlags, unshare_unsafe};
 
@@ -11,6 +12,7 @@ use crate::Result;
 
 /// The image is sparse: only written blocks take space.
 const IMAGE_BYTES_MAX: u64 = 32 << 30;
+const RELEASE_PATIENCE: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -49,7 +51,11 @@ pub(crate) fn isolate_mounts() -> Result<()> {
 }
 
 /// A new file system. Its loop device and image are released when it is unmounted.
-pub(crate) struct LoopMount(PathBuf);
+pub(crate) struct LoopMount {
+    directory: PathBuf,
+    /// A file in sysfs that names the image for as long as the device is attached to it.
+    backing_file: PathBuf,
+}
 
 impl LoopMount {
     /// Mounts a new file system over `directory`. The image is stored in the underlying file
@@ -76,7 +82,9 @@ impl LoopMount {
             fs::remove_file(&image)?;
             kind.format(&device)?;
             output_of(Command::new("mount").args(["-t", kind.name(), &device]).arg(directory))?;
-            Ok(Self(directory.to_owned()))
+            let name = device.trim_start_matches("/dev/");
+            let backing_file = format!("/sys/block/{name}/loop/backing_file").into();
+            Ok(Self { directory: directory.to_owned(), backing_file })
         };
         let mounted = mount();
         // The kernel defers this until the device is unmounted.
@@ -87,9 +95,20 @@ impl LoopMount {
 
 impl Drop for LoopMount {
     fn drop(&mut self) {
+        let image = fs::read(&self.backing_file).ok();
         // Unmount lazily: the ring of a killed broker keeps its files open a moment longer.
-        if let Err(error) = output_of(Command::new("umount").arg("--lazy").arg(&self.0)) {
+        if let Err(error) = output_of(Command::new("umount").arg("--lazy").arg(&self.directory)) {
             eprintln!("perf: {error}");
+            return;
+        }
+        // The next image is sized by the free space, and its load would fill a smaller one.
+        let asked = Instant::now();
+        while image.is_some() && fs::read(&self.backing_file).ok() == image {
+            if asked.elapsed() > RELEASE_PATIENCE {
+                eprintln!("perf: the disk of {} is still in use", self.directory.display());
+                return;
+            }
+            std::thread::sleep(Duration::from_millis(10));
         }
     }
 }
