@@ -188,6 +188,8 @@ pub(super) struct Model {
     pub(super) has_replicas: bool,
     /// The idempotent producers.
     pub(super) idempotent: BTreeSet<u32>,
+    /// The records that other producers had in flight when they lost a connection.
+    pub(super) abandoned: BTreeSet<(Key, Identity)>,
     /// The first record that got OUT_OF_ORDER_SEQUENCE_NUMBER after a retriable error.
     pub(super) out_of_order: Option<(Key, Identity)>,
     /// The first violation of the run.

@@ -31,10 +31,10 @@ pub(crate) fn check(model: &Model, contents: &Contents) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether a record may legitimately be out of order. In a cluster, a request that a non-idempotent
-/// producer has given up on may arrive after later requests.
+/// Whether a record may legitimately be out of order. A request that a non-idempotent producer
+/// has given up on may be served after later requests. With one broker, that takes a new connection.
 fn may_be_late(model: &Model, key: &Key, offset: i64, record: Identity) -> bool {
-    model.cluster.is_some()
+    (model.cluster.is_some() || model.abandoned.contains(&(*key, record)))
         && !model.idempotent.contains(&record.client)
         && !model.transactions.of_record.contains_key(&record)
         && model.partitions.get(key).is_none_or(|known| !known.acknowledged.contains_key(&offset))

@@ -141,7 +141,7 @@ impl Producer {
 
     /// Handles a lost connection. Batches in flight may or may not have been appended, so only an
     /// idempotent producer retries them.
-    pub(super) fn disconnected(&mut self, _view: &mut View<'_>) {
+    pub(super) fn disconnected(&mut self, view: &mut View<'_>) {
         self.stream = None;
         self.written.clear();
         let asked = std::mem::take(&mut self.asked);
@@ -149,6 +149,10 @@ impl Producer {
             .into_iter()
             .filter_map(|(_, asked)| match asked {
                 ProducerRequest::Batch(batch) if self.idempotent => Some(batch),
+                ProducerRequest::Batch(Batch { key, identities, .. }) => {
+                    view.model.abandoned.extend(identities.into_iter().map(|it| (key, it)));
+                    None
+                }
                 _ => None,
             })
             .collect();
