@@ -28,7 +28,8 @@ use crate::{Result, disk};
 
 /// A batch of 16 KiB holds 15 values of 1 KiB. As for a broker, only the values count as produced.
 const BATCH_BYTES: u64 = 15_556;
-const VALUE_BYTES: u64 = 15 << 10;
+const BATCH_VALUES: u64 = 15;
+const VALUE_BYTES: u64 = BATCH_VALUES << 10;
 const ENTRY_HEADER_BYTES: u64 = 64;
 const LOG_BYTES: u64 = 16 << 20;
 const RESERVATION_BYTES: u64 = 4 << 20;
@@ -50,6 +51,9 @@ pub(crate) struct WriteOnceArgs {
     /// The least time between the starts of two rounds
     #[arg(long, default_value_t = 0)]
     round_ms: u64,
+    /// The time over which a batch's records arrive before it is due; it counts as their latency
+    #[arg(long, default_value_t = 0)]
+    linger_ms: u64,
     #[arg(long, value_parser = bytes, default_value = "1GiB")]
     segment_bytes: usize,
     /// The full segments that a partition keeps [default: all]
@@ -105,8 +109,11 @@ pub(crate) fn run(args: &WriteOnceArgs) -> Result<()> {
             let batches = (written..written + args.batches).take_while(|it| due(*it) <= begun);
             let end = written + batches.count() as u64;
             writer.write_round(end - written)?;
-            (written..end)
-                .for_each(|it| took.saturating_record(due(it).elapsed().as_nanos() as u64));
+            for batch in written..end {
+                // Each batch stands for one of its records, in turn.
+                let lingered = args.linger_ms * 1_000_000 * (batch % BATCH_VALUES) / BATCH_VALUES;
+                took.saturating_record(due(batch).elapsed().as_nanos() as u64 + lingered);
+            }
             written = end;
             let next = due(written).max(begun + Duration::from_millis(args.round_ms));
             thread::sleep(next.saturating_duration_since(Instant::now()));
