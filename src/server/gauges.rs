@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use super::shared_sync::SharedSyncs;
 use crate::shard::{Shard, ShardConfig};
 use crate::store::{DiskGauge, DiskPace, DiskShortage};
 use crate::types::{Instant, Map};
@@ -19,7 +20,7 @@ pub(super) struct DiskGauges {
     last: (Instant, u64),
     fixed: Option<DiskShortage>,
     /// The devices that had a shortage at the last report.
-    short: Vec<u64>,
+    short: Vec<(u64, DiskShortage)>,
 }
 
 impl DiskGauges {
@@ -27,17 +28,17 @@ impl DiskGauges {
         Self { fixed: config.settings.storage.disk_shortage, ..Self::default() }
     }
 
-    pub(super) fn has_shortage(&self, device: u64) -> bool {
-        self.short.contains(&device)
+    pub(super) fn shortage(&self, device: u64) -> Option<DiskShortage> {
+        Some(self.short.iter().find(|(it, _)| *it == device)?.1)
     }
 
     /// Reports a shard's work if that is due. It never waits for another core.
-    pub(super) fn exchange(
+    pub(super) fn exchange<T: Clone>(
         &mut self,
         shard: &mut Shard,
         now: Instant,
         turn_nanos: u64,
-        shares_syncs: impl Fn(u64) -> bool,
+        syncs: &mut SharedSyncs<T>,
     ) {
         let elapsed = now.since(self.last.0);
         if elapsed >= INTERVAL
@@ -49,14 +50,15 @@ impl DiskGauges {
             let id = shard.id();
             shard.store_mut().pace_disks(now, &mut |device, work| {
                 let work = if is_busy { work.without_waits() } else { *work };
+                let work = work.sparing(syncs.take_spared_operations(device));
                 let gauge = gauges.entry(device).or_insert_with(|| DiskGauge::new(self.fixed));
                 let (before, pace) = (gauge.pace(), gauge.report(now, id, &work));
                 if pace != before {
                     tracing::debug!(target: "millstream::runtime::gauges", device, ?pace, "the disk's pace has changed");
                 }
                 let is_short = pace.shortage != DiskShortage::Nothing;
-                self.short.extend(is_short.then_some(device));
-                DiskPace { shares_syncs: is_short && shares_syncs(device), ..pace }
+                self.short.extend(is_short.then_some((device, pace.shortage)));
+                DiskPace { shares_syncs: is_short && syncs.are_possible(device, now), ..pace }
             });
         }
     }

@@ -6,13 +6,16 @@
 //! takes long is abandoned for a sync of each file.
 
 use std::os::fd::AsFd;
+use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
 use rustix::io::Errno;
 
-use crate::store::SHARED_SYNCS_MIN;
+use crate::store::{DiskShortage, shared_syncs_min};
 use crate::types::Instant;
 
+/// The journal's write, and the flush.
+const OPERATIONS_PER_CALL: usize = 2;
 const PATIENCE: Duration = Duration::from_millis(500);
 /// The time without shared syncs after an abandoned one has ended.
 const PAUSE: Duration = Duration::from_secs(30);
@@ -33,10 +36,32 @@ pub(super) fn sync_file_system(file: impl AsFd) -> Option<Result<(), Errno>> {
     }
 }
 
+/// Answers the cores' orders, each of which has a device number, until all senders are gone. The
+/// orders that wait for one device share a call, so no core waits for more than two.
+///
+/// Invariant: an order gets the result of a call that began after the order was sent.
+pub(super) fn serve_calls<T, R: Copy>(
+    orders: &Receiver<(u64, T)>,
+    mut call: impl FnMut(&T) -> R,
+    mut answer: impl FnMut(u64, T, R),
+) {
+    while let Ok(first) = orders.recv() {
+        let mut waiting = vec![first];
+        waiting.extend(orders.try_iter());
+        while let Some((device, through)) = waiting.first() {
+            let (device, result) = (*device, call(through));
+            for (_, order) in waiting.extract_if(.., |(other, _)| *other == device) {
+                answer(device, order, result);
+            }
+        }
+    }
+}
+
 #[derive(Debug)]
 struct FileSystemSyncs<T> {
     device: u64,
-    /// The requests of the current turn.
+    shortage: DiskShortage,
+    /// The requests of the current turn, and those that wait for the next call.
     gathered: Vec<T>,
     /// The requests that wait for the running call. Their writes had completed before it began.
     covered: Vec<T>,
@@ -44,6 +69,7 @@ struct FileSystemSyncs<T> {
     begun: Option<Instant>,
     paused_until: Instant,
     failure: Option<Errno>,
+    spared_operations: usize,
 }
 
 /// The next step for a sync request.
@@ -67,16 +93,21 @@ impl<T: Clone> SharedSyncs<T> {
     }
 
     /// Keeps a request for a file on XFS until [`Self::take_steps`].
-    pub(super) fn gather(&mut self, device: u64, request: T) {
+    pub(super) fn gather(&mut self, device: u64, shortage: DiskShortage, request: T) {
         match self.0.iter_mut().find(|it| it.device == device) {
-            Some(known) => known.gathered.push(request),
+            Some(known) => {
+                known.shortage = shortage;
+                known.gathered.push(request);
+            }
             None => self.0.push(FileSystemSyncs {
                 device,
+                shortage,
                 gathered: vec![request],
                 covered: Vec::new(),
                 begun: None,
                 paused_until: Instant::new(0),
                 failure: None,
+                spared_operations: 0,
             }),
         }
     }
@@ -91,8 +122,12 @@ impl<T: Clone> SharedSyncs<T> {
                 it.paused_until = now.after(PAUSE);
                 it.gathered.append(&mut it.covered);
             }
-            if it.gathered.len() >= SHARED_SYNCS_MIN && it.begun.is_none() && now >= it.paused_until
-            {
+            let are_enough = it.gathered.len() >= shared_syncs_min(it.shortage);
+            if are_enough && now >= it.paused_until {
+                if it.begun.is_some() {
+                    // Their round has counted on sharing, so they wait for the next call.
+                    continue;
+                }
                 (it.covered, it.begun) = (std::mem::take(&mut it.gathered), Some(now));
                 take(SyncStep::Shared { device: it.device, through: it.covered[0].clone() });
             }
@@ -108,7 +143,14 @@ impl<T: Clone> SharedSyncs<T> {
             it.paused_until = Instant::new(u64::MAX);
             it.gathered.append(&mut it.covered);
         }
+        it.spared_operations += it.covered.len().saturating_sub(OPERATIONS_PER_CALL);
         std::mem::take(&mut it.covered)
+    }
+
+    /// The operations that sharing has spared the device since the last call.
+    pub(super) fn take_spared_operations(&mut self, device: u64) -> u64 {
+        let it = self.0.iter_mut().find(|it| it.device == device);
+        it.map_or(0, |it| std::mem::take(&mut it.spared_operations) as u64)
     }
 
     /// The error of an earlier call, even an abandoned one. It fails all later syncs of the device.
@@ -136,33 +178,72 @@ mod tests {
         requests: Range<u32>,
     ) -> Vec<SyncStep<u32>> {
         let mut steps = Vec::new();
-        requests.for_each(|request| syncs.gather(7, request));
+        requests.for_each(|request| syncs.gather(7, DiskShortage::Bytes, request));
         syncs.take_steps(now, |step| steps.push(step));
         steps
     }
 
-    fn alone(requests: Range<u32>) -> Vec<SyncStep<u32>> {
+    fn alone(requests: impl Iterator<Item = u32>) -> Vec<SyncStep<u32>> {
         requests.map(SyncStep::Alone).collect()
     }
 
     #[test]
     fn a_call_covers_only_earlier_requests_of_its_own_file_system() {
         let mut syncs = SharedSyncs::new();
-        assert_eq!(turn(&mut syncs, START, 0..10), alone(0..10));
-        syncs.gather(8, 99);
+        assert_eq!(turn(&mut syncs, START, 7..10), alone(7..10));
+        syncs.gather(8, DiskShortage::Bytes, 99);
         let shared = SyncStep::Shared { device: 7, through: 10 };
         assert_eq!(turn(&mut syncs, START, 10..50), [shared, SyncStep::Alone(99)]);
-        assert_eq!(turn(&mut syncs, START, 50..90), alone(50..90));
+        assert_eq!(turn(&mut syncs, START, 50..52), alone(50..52));
+        assert_eq!(turn(&mut syncs, START, 52..90), []);
         assert_eq!(syncs.ended(7, Some(Ok(()))), Vec::from_iter(10..50));
+        assert_eq!(turn(&mut syncs, START, 0..0), [SyncStep::Shared { device: 7, through: 52 }]);
+        assert_eq!(syncs.ended(7, Some(Ok(()))), Vec::from_iter(52..90));
         assert_eq!(syncs.deadline(), None);
+    }
+
+    #[test]
+    fn a_few_syncs_are_not_shared_once_the_disk_is_short_of_operations() {
+        let mut syncs = SharedSyncs::new();
+        assert_eq!(turn(&mut syncs, START, 0..4), [SyncStep::Shared { device: 7, through: 0 }]);
+        syncs.ended(7, Some(Ok(())));
+        (0..31).for_each(|request| syncs.gather(7, DiskShortage::Operations, request));
+        assert_eq!(turn(&mut syncs, START, 0..0), alone(0..31));
+    }
+
+    #[test]
+    fn the_operations_that_a_call_has_spared_are_reported_once() {
+        let mut syncs = SharedSyncs::new();
+        turn(&mut syncs, START, 0..16);
+        assert_eq!(syncs.take_spared_operations(7), 0);
+        syncs.ended(7, Some(Ok(())));
+        assert_eq!([8, 7, 7].map(|it| syncs.take_spared_operations(it)), [0, 14, 0]);
+    }
+
+    #[test]
+    fn waiting_cores_share_a_call_but_not_one_that_has_begun() {
+        let (sender, orders) = std::sync::mpsc::channel();
+        for order in [(7, 'a'), (8, 'b'), (7, 'c')] {
+            sender.send(order).unwrap();
+        }
+        let (mut late, mut answers) = (Some(sender), Vec::new());
+        let call = |through: &char| {
+            if let Some(sender) = late.take() {
+                sender.send((7, 'd')).unwrap();
+            }
+            *through
+        };
+        serve_calls(&orders, call, |device, order, call| answers.push((device, order, call)));
+        assert_eq!(answers, [(7, 'a', 'a'), (7, 'c', 'a'), (8, 'b', 'b'), (7, 'd', 'd')]);
     }
 
     #[test]
     fn a_slow_call_is_abandoned_and_its_late_result_answers_nothing() {
         let mut syncs = SharedSyncs::new();
         turn(&mut syncs, START, 0..40);
+        turn(&mut syncs, START, 40..50);
         let late = syncs.deadline().unwrap();
-        assert_eq!(turn(&mut syncs, late, 0..0), alone(0..40));
+        assert_eq!(turn(&mut syncs, late, 0..0), alone((40..50).chain(0..40)));
         assert_eq!(syncs.deadline(), None);
         assert!(syncs.ended(7, Some(Ok(()))).is_empty() && !syncs.are_possible(7, late));
         assert_eq!(turn(&mut syncs, late, 0..40), alone(0..40));

@@ -16,7 +16,7 @@ use super::processors::join_workers;
 use super::pump::{LoginDone, LoginPool, LoginWork};
 use super::ring::RingOp;
 use super::security::Security;
-use super::shared_sync::sync_file_system;
+use super::shared_sync::{serve_calls, sync_file_system};
 use super::slots::Slots;
 use super::wake::Waker;
 use crate::io::{DiskOp, FileHandle};
@@ -35,8 +35,6 @@ const PROCESSORS_PER_JOB: usize = 4;
 pub(super) enum Work {
     /// A blocking disk request.
     Disk { owner: u32, token: u32, op: DiskOp },
-    /// A shared sync of the file system that has this file.
-    SyncFileSystem { device: u64, file: FileHandle },
     /// A CPU-bound job.
     Job(Box<Job>),
     /// Load a file range into the page cache before it is sent on `connection`.
@@ -94,6 +92,8 @@ impl Doorbell {
 }
 
 type Order = (Work, Doorbell);
+/// A device number, a file on that device, and the doorbell of the core that wants it synced.
+type SyncOrder = (u64, (FileHandle, Doorbell));
 
 /// The DNS lookups of all cores. At most one lookup per name is in flight. Every result goes to
 /// every core. During a name server outage, a core can thus still reach a node that only other
@@ -121,7 +121,7 @@ pub(super) struct Workers {
     /// One pool for each device.
     disks: Vec<Sender<Order>>,
     /// One thread for each device. An abandoned call may occupy it for minutes.
-    syncs: Vec<Sender<Order>>,
+    syncs: Vec<Sender<SyncOrder>>,
     jobs: Sender<Order>,
     /// Indexed by `LoginPool`. `None` if no listener has logins.
     logins: Option<[Sender<Order>; 3]>,
@@ -136,7 +136,7 @@ impl Workers {
             let (closer, closing) = Closer::of_device(device);
             thread::Builder::new().name("closer".to_owned()).spawn(move || run_closer(&closing))?;
             disks.push(start_pool("disk", THREADS, &closer)?);
-            syncs.push(start_pool("sync", 1, &closer)?);
+            syncs.push(start_sync_thread()?);
             closers.push(closer);
         }
         let closer = closers.swap_remove(0);
@@ -176,6 +176,18 @@ fn start_pool(kind: &str, threads: usize, closer: &Closer) -> io::Result<Sender<
     Ok(sender)
 }
 
+fn start_sync_thread() -> io::Result<Sender<SyncOrder>> {
+    let (sender, orders) = channel::<SyncOrder>();
+    thread::Builder::new().name("sync-0".to_owned()).spawn(move || {
+        serve_calls(
+            &orders,
+            |(file, _)| sync_file_system(RuntimeFile::of(file)),
+            |device, (_, bell), result| bell.ring(Done::FileSystemSynced { device, result }),
+        );
+    })?;
+    Ok(sender)
+}
+
 fn serve(orders: &Mutex<Receiver<Order>>, closer: &Closer) {
     loop {
         let order = orders.lock().expect("no thread panics with it").recv();
@@ -191,9 +203,6 @@ fn serve(orders: &Mutex<Receiver<Order>>, closer: &Closer) {
             }
             Work::Disk { owner, token, op } => {
                 Done::ForShard(Input::Disk { owner, token, result: perform(op, closer) })
-            }
-            Work::SyncFileSystem { device, file } => {
-                Done::FileSystemSynced { device, result: sync_file_system(RuntimeFile::of(&file)) }
             }
             Work::Job(job) => {
                 let (id, reply) = (job.id, job.reply);
@@ -243,10 +252,15 @@ impl Door {
                 None => &self.workers.jobs,
             },
             Work::Disk { op, .. } => &self.workers.disks[self.workers.paths.device_of(op)],
-            Work::SyncFileSystem { file, .. } => &self.workers.syncs[RuntimeFile::device(file)],
             Work::Warm { file, .. } => &self.workers.disks[RuntimeFile::device(file)],
         };
         orders.send((work, self.bell())).expect("the threads live as long as the cores");
+    }
+
+    /// Orders a shared sync of the file system that has `file`.
+    pub(super) fn order_shared_sync(&self, device: u64, file: FileHandle) {
+        let orders = &self.workers.syncs[RuntimeFile::device(&file)];
+        orders.send((device, (file, self.bell()))).expect("the threads live as long as the cores");
     }
 
     /// Connects on a new thread, so that an unresponsive host does not delay other connections.

@@ -193,7 +193,9 @@ fn drawn_pace(run: u64, now: Now) -> DiskPace {
     let gap = core::time::Duration::from_micros(30 << prng.below(7));
     let maintenance_bytes_per_second = core::num::NonZeroU64::new(prng.below(2) << 20);
     let wants_few_logs = shortage != Nothing;
-    DiskPace { shortage, gap, wants_few_logs, shares_syncs: false, maintenance_bytes_per_second }
+    // The simulated disk still syncs each file, but rounds are planned as on XFS.
+    let shares_syncs = shortage != Nothing && prng.below(2) == 0;
+    DiskPace { shortage, gap, wants_few_logs, shares_syncs, maintenance_bytes_per_second }
 }
 
 /// A running broker.

@@ -357,7 +357,7 @@ pub fn power_cuts_lose_no_large_batches(scratch: &Scratch) -> Result<String, Str
     Ok(told.join("; "))
 }
 
-/// Rounds of many partitions share one sync of the file system. The disk fails at a flush, and
+/// The rounds of several cores share one sync of the file system. The disk fails at a flush, and
 /// answers with errors until the broker is killed.
 pub fn power_cuts_lose_nothing_of_shared_syncs(scratch: &Scratch) -> Result<String, String> {
     const WIDE_PARTITIONS: i32 = 64;
@@ -366,8 +366,8 @@ pub fn power_cuts_lose_nothing_of_shared_syncs(scratch: &Scratch) -> Result<Stri
     end.disk.set_atomic_bytes(4096);
     let (directory, log) = (end.directory(), scratch.path("broker.log"));
     let start = || {
-        let mut broker = Broker::spawn_as(&directory, 1, &log, |command| {
-            command.args(["--set", "disk.bottleneck=bytes"]);
+        let mut broker = Broker::spawn_as(&directory, 4, &log, |command| {
+            command.args(["--set=disk.bottleneck=bytes", "--set=core.balancing.enable=false"]);
         })?;
         broker.wait_until_serving().map(|()| broker)
     };

@@ -38,7 +38,7 @@ const WRITES_PER_MB_MAX: f64 = 100.0;
 
 /// The disk is slow enough for an unoptimized broker on a busy machine to saturate it.
 pub fn a_limited_disk_gets_default_batches_once(scratch: &Scratch) -> Result<String, String> {
-    on_both_file_systems(scratch, |broker, device| {
+    on_both_file_systems(scratch, |kind, broker, device| {
         create_new_topic(broker.address, TOPIC, 16, &[])?;
         device.admit(broker.pid()).map_err(text)?;
         device.limit(Some(16 * MB), Some(3_000)).map_err(text)?;
@@ -47,7 +47,12 @@ pub fn a_limited_disk_gets_default_batches_once(scratch: &Scratch) -> Result<Str
         let _load = Load::start(bench);
         let appended =
             || broker.metric_sum("millstream_topic_appended_bytes_total").unwrap() as u64;
-        judge_windows(device, |goal| eventually(appended, |bytes| *bytes >= goal))
+        let windows = judge_windows(device, |goal| eventually(appended, |bytes| *bytes >= goal))?;
+        let shared = broker.metric_sum("millstream_shared_syncs_total")?;
+        match (shared > 0.0) == matches!(kind, Kind::Xfs) {
+            true => Ok(format!("{windows}, {shared} shared syncs")),
+            false => Err(format!("{shared} shared syncs; expected some on XFS, and only there")),
+        }
     })
 }
 
@@ -77,7 +82,7 @@ pub fn batches_acknowledged_from_memory_are_written_once(
         ..Default::default()
     };
     let request_bytes = (entries.len() * batch.len()) as u64;
-    on_both_file_systems(scratch, |broker, device| {
+    on_both_file_systems(scratch, |_, broker, device| {
         create_new_topic(broker.address, TOPIC, PARTITIONS, &[("ack.durability", "memory")])?;
         create_new_topic(broker.address, "barrier", 1, &[])?;
         let (mut client, mut appended) = (Client::open(broker.address).map_err(text)?, 0);
@@ -114,7 +119,7 @@ fn batch_of(records: usize) -> Vec<u8> {
 
 fn on_both_file_systems(
     scratch: &Scratch,
-    test: impl Fn(&Broker, &LimitedDevice) -> Result<String, String>,
+    test: impl Fn(Kind, &Broker, &LimitedDevice) -> Result<String, String>,
 ) -> Result<String, String> {
     separate()?;
     // A container may forbid this, which only lengthens the warm-up.
@@ -130,7 +135,7 @@ fn on_both_file_systems(
         let device = LimitedDevice::below(&mount.folder).map_err(text)?;
         let broker = Broker::start(&mount.folder.join("data"), 1, &scratch.path("broker.log"))?;
         let named = |counts| format!("{kind:?}: {counts}");
-        test(&broker, &device).map(named).map_err(named)
+        test(kind, &broker, &device).map(named).map_err(named)
     };
     Ok(format!("{}; {}", on(Kind::Xfs)?, on(Kind::Ext4)?))
 }

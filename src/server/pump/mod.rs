@@ -243,12 +243,11 @@ impl Pump {
             .publish(self.core.shard.store_figures());
         self.send_deferred(now, begun.instant);
         self.look_for_stop(now);
-        let shares_syncs = |device| self.syncs.are_possible(device, now.instant);
         self.core.gauges.exchange(
             &mut self.core.shard,
             now.instant,
             self.turns.sum_nanos(),
-            shares_syncs,
+            &mut self.syncs,
         );
         self.look_for_pause(now, timeout);
         if self.core.totals.review_pools(now, &mut self.core.shard) {

@@ -9,7 +9,6 @@ use crate::ring::{RingOp, error_from};
 use crate::shard::Input;
 use crate::shared_sync::SyncStep;
 use crate::types::Now;
-use crate::workers::Work;
 
 impl Pump {
     pub(super) fn sync(&mut self, now: Now, name: Name, file: FileHandle) {
@@ -17,8 +16,8 @@ impl Pump {
         if let Some(errno) = device.and_then(|it| self.syncs.failure(it)) {
             return self.answer_sync(now, name, Err(errno));
         }
-        match device.filter(|it| self.core.gauges.has_shortage(*it)) {
-            Some(device) => self.syncs.gather(device, (name, file)),
+        match device.and_then(|it| Some((it, self.core.gauges.shortage(it)?))) {
+            Some((device, shortage)) => self.syncs.gather(device, shortage, (name, file)),
             None => self.driver.start(name, RingOp::Sync { file }),
         }
     }
@@ -27,7 +26,7 @@ impl Pump {
         self.syncs.take_steps(now.instant, |step| match step {
             SyncStep::Alone((name, file)) => self.driver.start(name, RingOp::Sync { file }),
             SyncStep::Shared { device, through: (_, file) } => {
-                self.core.door.order(Work::SyncFileSystem { device, file })
+                self.core.door.order_shared_sync(device, file);
             }
         });
     }

@@ -8,13 +8,20 @@ use core::time::Duration;
 use super::disk_work::exceeds;
 use crate::types::Instant;
 
-/// Two stalls have the same cause if their rates of operations differ by at most this.
-const TOLERANCE_PERCENT: u64 = 10;
+/// Two stalls have the same cause if their rates of operations differ by at most this. One
+/// window's rate may be a tenth off either way.
+const TOLERANCE_PERCENT: u64 = 20;
 /// The share of the ceiling that rounds aim for. A wider margin costs more latency than the stalls:
 /// longer rounds also sync more partitions, so the rate falls much slower than the gap grows.
 const TARGET_PERCENT: u64 = 96;
+/// Each long wait near the target lowers it by this much, since both stalls may have overrated the disk.
+const CORRECTION_PERCENT: u64 = 3;
+/// The share of the ceiling below which no correction goes. Accidents would otherwise add up.
+const TARGET_PERCENT_MIN: u64 = 86;
 /// How long a ceiling applies. Only exceeding it can show that it has risen.
 const TRUST: Duration = Duration::from_secs(80);
+/// Stalls under a ceiling are accidents if they are at least this far apart.
+const ACCIDENT_INTERVAL_MIN: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct OperationsCeiling {
@@ -24,14 +31,28 @@ pub(super) struct OperationsCeiling {
     longest_wait: Duration,
     /// The operations a second to aim for. It takes two stalls, since one may be an accident.
     target: Option<u64>,
+    target_min: u64,
+    /// Until this time, another stall does not count as an accident.
+    wary_until: Instant,
 }
 
 impl OperationsCeiling {
-    /// Takes a window with a stall that followed a calm one.
-    pub(super) fn stalled(&mut self, now: Instant, operations: u64, longest_wait: Duration) {
+    /// Takes a window with a stall that followed a calm one. Returns whether it is an accident, such as
+    /// a burst of a client: the gap was right before it, and a longer one would take seconds to shrink.
+    pub(super) fn stalled(
+        &mut self,
+        now: Instant,
+        operations: u64,
+        longest_wait: Duration,
+    ) -> bool {
         match self.target(now) {
-            Some(target) if operations > target => {}
-            // The ceiling does not explain this stall. Lowering it would let accidents add up.
+            Some(_) if now >= self.wary_until => {
+                self.wary_until = now.after(ACCIDENT_INTERVAL_MIN);
+                self.correct(operations);
+                return true;
+            }
+            Some(target) if operations > target => self.correct(operations),
+            // The ceiling does not explain these stalls.
             Some(_) => *self = Self::default(),
             None => {
                 // The higher rate may include operations that the disk had saved up.
@@ -40,8 +61,25 @@ impl OperationsCeiling {
                 let is_recent = now < self.stalled_at.after(2 * TRUST);
                 let agrees = is_recent && !exceeds(high, low, TOLERANCE_PERCENT);
                 let target = agrees.then(|| (low * TARGET_PERCENT / 100).max(1));
-                *self = Self { stalled_at: now, operations, longest_wait, target };
+                let target_min = (low * TARGET_PERCENT_MIN / 100).max(1);
+                *self = Self {
+                    stalled_at: now,
+                    operations,
+                    longest_wait,
+                    target,
+                    target_min,
+                    wary_until: now,
+                };
             }
+        }
+        false
+    }
+
+    /// Takes the rate of a window with a long wait. A disk at its limit has such waits and never
+    /// exceeds the limit, so the rate alone would not show that the target is too high.
+    pub(super) fn correct(&mut self, operations: u64) {
+        if let Some(target) = self.target.as_mut().filter(|it| !exceeds(**it, operations, 10)) {
+            *target = (*target * (100 - CORRECTION_PERCENT) / 100).max(self.target_min);
         }
     }
 

@@ -14,6 +14,8 @@ const SMALL_COMMIT_BYTES: u64 = 16 << 10;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DiskWork {
     pub(super) operations: u64,
+    /// The part of `operations` that the disk never saw, because syncs were shared.
+    pub(super) spared_operations: u64,
     pub(super) commits: u64,
     /// The rounds that have begun.
     pub(super) rounds: u32,
@@ -39,8 +41,15 @@ impl DiskWork {
         Self { waited: [Duration::ZERO; 2], longest_wait: Duration::ZERO, ..self }
     }
 
+    /// The same work, if shared syncs have spared the disk this many of its operations.
+    #[must_use]
+    pub fn sparing(self, spared_operations: u64) -> Self {
+        Self { spared_operations, ..self }
+    }
+
     pub(super) fn add(&mut self, other: &Self) {
         self.operations += other.operations;
+        self.spared_operations += other.spared_operations;
         self.commits += other.commits;
         self.rounds += other.rounds;
         self.large_batch_bytes += other.large_batch_bytes;
@@ -67,7 +76,10 @@ impl DiskWork {
 /// A disk's work in each second.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct DiskRates {
+    /// Counts each segment's sync, so that ways of writing compare alike on all file systems.
     pub(super) operations: u64,
+    /// An estimate of the operations that count against a throttle.
+    pub(super) device_operations: u64,
     pub(super) bytes: u64,
     pub(super) record_bytes: u64,
     pub(super) appended_bytes: u64,
@@ -92,6 +104,7 @@ impl DiskRates {
         let stalls = work.waited[1] >= time / 100 * STRAINS[1].1;
         Self {
             operations: rate(work.operations),
+            device_operations: rate(work.operations.saturating_sub(work.spared_operations)),
             bytes: rate(work.log_bytes + work.segment_bytes),
             record_bytes: rate(work.record_bytes()),
             appended_bytes: rate(work.log_bytes + work.unlogged_bytes),

@@ -42,7 +42,15 @@ const GAP_MAX: Duration = Duration::from_millis(50);
 const CALM_WINDOWS_MAX: u32 = 150;
 
 /// A driver that [shares syncs](DiskPace::shares_syncs) does so from this many at once.
-pub const SHARED_SYNCS_MIN: usize = 32;
+///
+/// A shared sync costs two operations, and one for each index file that has changed. Those files
+/// outweigh the few syncs of a disk that is short of operations.
+pub const fn shared_syncs_min(shortage: DiskShortage) -> usize {
+    match shortage {
+        DiskShortage::Bytes => 4,
+        DiskShortage::Nothing | DiskShortage::Operations => 32,
+    }
+}
 
 /// How all shards write to one disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -286,12 +294,14 @@ impl DiskGauge {
         let (gap, wait) = (self.pace.gap, work.longest_wait.min(GAP_MAX));
         let is_relapse = self.calm_windows > 0 && !gap.is_zero() && self.rival.is_none();
         // A crawling disk gets no ceiling, because the long gap would outlast its recovery.
-        if is_relapse && rates.stalls && rates.operations >= FEW_OPERATIONS {
-            self.ceiling.stalled(now, rates.operations, wait);
-        }
+        let is_accident = is_relapse
+            && rates.stalls
+            && rates.device_operations >= FEW_OPERATIONS
+            && self.ceiling.stalled(now, rates.device_operations, wait);
         (self.calm_windows, self.shrinks) = (0, 0);
         self.pace.gap = match self.pace.shortage {
             DiskShortage::Nothing => Duration::ZERO,
+            _ if is_accident => gap,
             _ => (gap + gap / 4).clamp(wait / 4, wait).max(gap - gap / 16),
         };
     }
@@ -299,7 +309,7 @@ impl DiskGauge {
     /// Shortens the gap ever faster, so that it stays close to what a steady load needs, and yet is
     /// gone some seconds after the disk has recovered, unless a ceiling holds it.
     fn calm(&mut self, now: Instant, work: &DiskWork, time: Duration) {
-        let DiskRates { record_bytes: rate, operations, .. } = DiskRates::of(work, time);
+        let DiskRates { record_bytes: rate, device_operations, .. } = DiskRates::of(work, time);
         self.loaded_windows =
             if rate < FEW_BYTES { 0 } else { self.loaded_windows.saturating_add(1) };
         if self.pace.shortage == DiskShortage::Nothing {
@@ -310,7 +320,10 @@ impl DiskGauge {
             }
             return;
         }
-        let gap_min = self.ceiling.calm(now, operations, self.pace.gap);
+        if !work.waited[1].is_zero() {
+            self.ceiling.correct(device_operations);
+        }
+        let gap_min = self.ceiling.calm(now, device_operations, self.pace.gap);
         for _ in 0..(time.as_millis() / WINDOW.as_millis()).min(100) {
             self.calm_windows = self.calm_windows.saturating_add(1);
             self.shrinks = (self.shrinks + 1).min(100);

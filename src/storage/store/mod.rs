@@ -72,7 +72,7 @@ pub use self::copies::COPIED_OFFSETS_BELOW;
 pub use self::directories::{DirectorySpace, RESERVE_PREFIX, RESERVE_SHARDS_MAX};
 pub use self::disk_work::DiskWork;
 pub use self::figures::StoreFigures;
-pub use self::gauge::{DiskGauge, DiskPace, SHARED_SYNCS_MIN};
+pub use self::gauge::{DiskGauge, DiskPace, shared_syncs_min};
 pub use self::jobs::compaction::{CompactionLimits, Skip};
 pub use self::jobs::deletion::{DeleteError, Deletion};
 pub use self::jobs::moves::FUTURE_SUFFIX;

@@ -3,7 +3,7 @@
 
 use core::cmp::Reverse;
 
-use crate::store::{DiskPace, DiskShortage, SHARED_SYNCS_MIN};
+use crate::store::{DiskPace, DiskShortage, shared_syncs_min};
 
 /// What a segment sync must save to be worth its operations.
 #[derive(Clone, Copy, Debug)]
@@ -12,7 +12,8 @@ pub(super) struct RoundTerms {
     partition_bytes_min: usize,
     /// A round may sync one segment for each such number of bytes that it carries.
     bytes_per_sync: usize,
-    shares_syncs: bool,
+    /// The number of syncs from which they are shared, if the driver can do that.
+    shared_min: Option<usize>,
 }
 
 impl RoundTerms {
@@ -24,7 +25,8 @@ impl RoundTerms {
             DiskShortage::Bytes => (sync_bytes / 8, sync_bytes / 2),
             DiskShortage::Operations => (sync_bytes * 8, sync_bytes * 8),
         };
-        Self { partition_bytes_min, bytes_per_sync, shares_syncs }
+        let shared_min = shares_syncs.then_some(shared_syncs_min(shortage));
+        Self { partition_bytes_min, bytes_per_sync, shared_min }
     }
 }
 
@@ -52,7 +54,7 @@ pub(super) fn plan_round(terms: RoundTerms, waiting: &mut [(u32, usize)]) -> usi
     let affordable = round_bytes / terms.bytes_per_sync;
     // A segment whose sync is shared costs one operation instead of two.
     match large.min(2 * affordable) {
-        shared @ SHARED_SYNCS_MIN.. if terms.shares_syncs => shared,
+        shared if terms.shared_min.is_some_and(|min| shared >= min) => shared,
         _ => large.min(affordable),
     }
 }
@@ -78,12 +80,13 @@ mod tests {
 
     #[test]
     fn a_round_syncs_twice_the_partitions_if_they_are_enough_to_share_a_flush() {
-        let counts = [(100, true), (100, false), (30, true)].map(|(partitions, shares_syncs)| {
-            let pace =
-                DiskPace { shortage: DiskShortage::Bytes, shares_syncs, ..DiskPace::default() };
-            plan_round(RoundTerms::of(pace, 64 << 10), &mut vec![(0, 16 << 10); partitions])
-        });
-        assert_eq!(counts, [100, 50, 15]);
+        let counts =
+            [(16, true), (16, false), (4, true), (3, true)].map(|(partitions, shares_syncs)| {
+                let pace =
+                    DiskPace { shortage: DiskShortage::Bytes, shares_syncs, ..DiskPace::default() };
+                plan_round(RoundTerms::of(pace, 64 << 10), &mut vec![(0, 16 << 10); partitions])
+            });
+        assert_eq!(counts, [16, 8, 4, 1]);
     }
 
     #[test]

@@ -16,12 +16,23 @@ struct ThrottledDisk {
     limit: u64,
     credit: u64,
     operations_per_round: u64,
+    stall: Duration,
+    /// The syncs of a window that are shared, and so never reach the disk.
+    spared_operations: u64,
 }
 
 impl ThrottledDisk {
     fn new() -> Self {
         let gauge = DiskGauge::new(Some(DiskShortage::Bytes));
-        Self { gauge, now: Instant::default(), limit: 3000, credit: 0, operations_per_round: 30 }
+        Self {
+            gauge,
+            now: Instant::default(),
+            limit: 3000,
+            credit: 0,
+            operations_per_round: 30,
+            stall: STALL,
+            spared_operations: 0,
+        }
     }
 
     /// A disk whose limit the gauge has found.
@@ -54,9 +65,10 @@ impl ThrottledDisk {
         let allowed = self.credit + self.limit / 5;
         let (operations, stalls) = (wanted.min(allowed), has_accident || wanted > allowed);
         self.credit = (allowed - operations).min(CREDIT_MAX);
-        let wait = if stalls { STALL } else { Duration::ZERO };
+        let wait = if stalls { self.stall } else { Duration::ZERO };
         let work = DiskWork {
-            operations,
+            operations: operations + self.spared_operations,
+            spared_operations: self.spared_operations,
             rounds: 2,
             waited: [2 * wait; 2],
             longest_wait: wait,
@@ -88,6 +100,44 @@ fn the_gap_follows_the_load_without_a_stall() {
         disk.operations_per_round = operations;
         assert_eq!(disk.run(1), 0, "{operations}");
     }
+}
+
+#[test]
+fn shared_syncs_do_not_count_against_the_ceiling() {
+    let mut disk = ThrottledDisk::known();
+    disk.spared_operations = 500;
+    assert_eq!(disk.run(10), 0);
+    assert!(disk.gap() < GAP_AT_LIMIT * 11 / 10, "{:?}", disk.gap());
+}
+
+#[test]
+fn single_accidents_leave_the_gap_and_do_not_add_up() {
+    let mut disk = ThrottledDisk::known();
+    for _ in 0..11 {
+        assert_eq!(disk.run(6), 0);
+        let gap = disk.gap();
+        disk.operations_per_round = 28;
+        disk.window(true);
+        disk.operations_per_round = 30;
+        assert_eq!(disk.gap(), gap);
+        assert!(gap < GAP_AT_LIMIT * 12 / 10, "{gap:?}");
+    }
+}
+
+#[test]
+fn waits_that_are_too_short_for_a_strain_correct_a_ceiling_that_is_too_high() {
+    let mut disk = ThrottledDisk::known();
+    (disk.limit, disk.stall) = (2800, Duration::from_millis(13));
+    assert!(disk.run(10) > 0);
+    assert_eq!(disk.run(30), 0);
+}
+
+#[test]
+fn a_lowered_limit_is_found() {
+    let mut disk = ThrottledDisk::known();
+    disk.limit = 1500;
+    assert!(disk.run(20) > 0);
+    assert_eq!(disk.run(30), 0);
 }
 
 #[test]
@@ -126,8 +176,9 @@ fn stalls_below_the_ceiling_refute_it_instead_of_lowering_it() {
         disk.operations_per_round = 28;
         disk.window(true);
         (0..calm_windows).for_each(|_| assert!(!disk.window(false)));
-        disk.operations_per_round = 34;
+        disk.operations_per_round = 20;
         disk.window(true);
+        disk.operations_per_round = 34;
         disk.assert_gap_is_gone_after(8);
     }
 }
