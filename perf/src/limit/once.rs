@@ -1,6 +1,6 @@
 //! A safe bare writer that writes most bytes once. In each round, the whole blocks of each partition
 //! go into its segment, and the partial last blocks share one write to a log. Then each of these files
-//! is synced, since syncing one file promises nothing for another.
+//! is synced, since syncing one file promises nothing for another, or else the whole file system.
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
@@ -18,7 +18,7 @@ use io_uring::{IoUring, opcode, squeue};
 use millstream::io::{Buffer, round_down_to_block, round_up_to_block};
 use millstream::load::bytes;
 use millstream::prng::Prng;
-use rustix::fs::{FallocateFlags, OFlags, fallocate};
+use rustix::fs::{FallocateFlags, OFlags, fallocate, syncfs};
 
 use super::Trial;
 use super::disk::histogram;
@@ -50,10 +50,16 @@ pub(crate) struct WriteOnceArgs {
     rate: Option<usize>,
     /// The least time between the starts of two rounds
     #[arg(long, default_value_t = 0)]
-    round_ms: u64,
+    round_us: u64,
     /// The time over which a batch's records arrive before it is due; it counts as their latency
     #[arg(long, default_value_t = 0)]
     linger_ms: u64,
+    /// Gives the partitions their batches in turn, as `millstream bench` does without keys [default: at random]
+    #[arg(long)]
+    in_turn: bool,
+    /// Syncs the file system and then flushes it, as the broker does on XFS, instead of each file
+    #[arg(long)]
+    share_syncs: bool,
     #[arg(long, value_parser = bytes, default_value = "1GiB")]
     segment_bytes: usize,
     /// The full segments that a partition keeps [default: all]
@@ -110,12 +116,13 @@ pub(crate) fn run(args: &WriteOnceArgs) -> Result<()> {
             let end = written + batches.count() as u64;
             writer.write_round(end - written)?;
             for batch in written..end {
-                // Each batch stands for one of its records, in turn.
-                let lingered = args.linger_ms * 1_000_000 * (batch % BATCH_VALUES) / BATCH_VALUES;
+                // Each batch stands for one of its records, in turn. The first has lingered fully.
+                let lingered =
+                    args.linger_ms * 1_000_000 * (batch % BATCH_VALUES) / (BATCH_VALUES - 1);
                 took.saturating_record(due(batch).elapsed().as_nanos() as u64 + lingered);
             }
             written = end;
-            let next = due(written).max(begun + Duration::from_millis(args.round_ms));
+            let next = due(written).max(begun + Duration::from_micros(args.round_us));
             thread::sleep(next.saturating_duration_since(Instant::now()));
         }
         Ok(took)
@@ -173,6 +180,7 @@ struct RoundWriter<'a> {
     partitions: Vec<VecDeque<BareSegment>>,
     expired: Sender<BareSegment>,
     prng: Prng,
+    last_partition: usize,
 }
 
 impl<'a> RoundWriter<'a> {
@@ -189,14 +197,17 @@ impl<'a> RoundWriter<'a> {
         let (expired, to_delete) = channel();
         thread::spawn(move || to_delete.into_iter().try_for_each(BareSegment::delete));
         let ring = IoUring::new(args.partitions as u32 + 1)?;
-        Ok(Self { args, ring, memory, log, partitions, expired, prng })
+        Ok(Self { args, ring, memory, log, partitions, expired, prng, last_partition: 0 })
     }
 
-    /// Returns once `batches` more batches, for random partitions, are durable.
+    /// Returns once `batches` more batches are durable.
     fn write_round(&mut self, batches: u64) -> Result<()> {
         for _ in 0..batches {
-            self.partitions[self.prng.below(self.args.partitions as u64) as usize][0].end +=
-                BATCH_BYTES;
+            self.last_partition = match self.args.in_turn {
+                true => (self.last_partition + 1) % self.args.partitions,
+                false => self.prng.below(self.args.partitions as u64) as usize,
+            };
+            self.partitions[self.last_partition][0].end += BATCH_BYTES;
         }
         let is_full = |segment: &BareSegment| segment.end >= self.args.segment_bytes as u64;
         let (mut writes, mut logged) = (Vec::<(RawFd, u64, u64)>::new(), 0);
@@ -234,7 +245,12 @@ impl<'a> RoundWriter<'a> {
             opcode::Fsync::new(Fd(it.0)).flags(FsyncFlags::DATASYNC).build()
         };
         complete(&mut self.ring, &writes.iter().map(write).collect::<Vec<_>>())?;
-        complete(&mut self.ring, &writes.iter().map(sync).collect::<Vec<_>>())?;
+        if self.args.share_syncs {
+            syncfs(&self.log.file)?;
+            self.log.file.sync_data()?;
+        } else {
+            complete(&mut self.ring, &writes.iter().map(sync).collect::<Vec<_>>())?;
+        }
         for segments in self.partitions.iter_mut().filter(|it| is_full(&it[0])) {
             segments.push_front(BareSegment::create(self.prng.next_u64().to_string())?);
             if self.args.kept_segments.is_some_and(|kept| segments.len() > kept + 1) {
