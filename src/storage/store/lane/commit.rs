@@ -328,8 +328,9 @@ impl CommitLane {
         self.scheduler.allowance = pace.maintenance_bytes_per_second;
         self.scheduler.saving_gap = lacks_operations.then_some(pace.gap);
         self.scheduler.avoids_bursts = avoids_bursts;
-        // At that pace, the log would be full before its next file had its zeros.
-        self.wal.skip_zeros(avoids_bursts);
+        // A burst of zeros stalls a disk that is short of bytes. At the pace that avoids bursts, the log
+        // would be full before its next file had its zeros.
+        self.wal.skip_zeros(avoids_bursts || pace.shortage == DiskShortage::Bytes);
     }
 
     pub(super) fn set_frugal(&mut self, is_frugal: bool) {

@@ -16,6 +16,7 @@ struct Device {
     cached_bytes: usize,
     cached_bytes_max: usize,
     segment_bytes: usize,
+    zero_bytes: usize,
 }
 
 struct Paced {
@@ -97,7 +98,10 @@ impl Device {
                 self.cached_bytes_max = self.cached_bytes_max.max(self.cached_bytes);
                 self.cached_bytes = 0;
             }
-            Owner::Wal => self.cached_bytes += bytes.len(),
+            Owner::Wal => {
+                self.cached_bytes += bytes.len();
+                self.zero_bytes += bytes.len();
+            }
             _ => {
                 self.cached_bytes += bytes.len();
                 self.segment_bytes += bytes.len();
@@ -119,6 +123,19 @@ fn no_commit_flushes_more_than_a_few_pieces_of_checkpoints_and_zeros() {
     let (paced, unpaced) = (most_flushed(PIECE_BYTES), most_flushed(0));
     assert!(paced <= 4 * PIECE_BYTES, "{paced}");
     assert!(unpaced >= 32 * PIECE_BYTES, "{unpaced}");
+}
+
+#[test]
+fn a_log_grows_without_zeros_while_its_disk_is_short_of_bytes() {
+    for shortage in [DiskShortage::Nothing, DiskShortage::Bytes] {
+        let (mut it, pace) =
+            (Paced::new(PIECE_BYTES), DiskPace { shortage, ..DiskPace::default() });
+        let before = it.world.store.wal().total_bytes();
+        it.world.store.pace_disks(it.world.now.instant, &mut |_, _| pace);
+        it.produce(1000);
+        assert!(it.world.store.wal().total_bytes() > before);
+        assert_eq!(it.device.zero_bytes == 0, shortage == DiskShortage::Bytes);
+    }
 }
 
 #[test]
