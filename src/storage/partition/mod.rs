@@ -201,8 +201,14 @@ impl Partition {
     #[inline]
     pub fn last_stable(&self) -> ReadEnd {
         let high_watermark = self.high_watermark();
+        let mut unstable = self.producers.first_unstable_offset();
+        // A marker that ends no open transaction here must be durable too, or a crash could undo it.
+        if let Some((before, _)) = &self.unsynced_transactional {
+            let unsynced = before.offset.max(self.durable_end.offset);
+            unstable = Some(unstable.map_or(unsynced, |it| it.min(unsynced)));
+        }
         // Clamp to the log start: retention may have deleted an open transaction's first records.
-        match self.producers.first_unstable_offset().map(|it| it.max(self.log.start_offset())) {
+        match unstable.map(|it| it.max(self.log.start_offset())) {
             Some(offset)
                 if offset < high_watermark.offset && !planted(Bug::StableIsHighWatermark) =>
             {

@@ -17,6 +17,12 @@ impl World {
     }
 
     fn abort(&mut self, slot: u32, id: i64) -> Outcome {
+        let outcome = self.append_abort_marker(slot, id);
+        self.settle();
+        outcome
+    }
+
+    fn append_abort_marker(&mut self, slot: u32, id: i64) -> Outcome {
         let (producer_id, producer_epoch) = (ProducerId::new(id), ProducerEpoch::new(0));
         let marker = Marker {
             producer_id,
@@ -25,9 +31,7 @@ impl World {
             coordinator_epoch: 0,
             transaction_version: 1,
         };
-        let outcome = self.store.end_transaction(slot, marker, REPLY, self.now);
-        self.settle();
-        outcome
+        self.store.end_transaction(slot, marker, REPLY, self.now)
     }
 }
 
@@ -163,4 +167,21 @@ fn the_high_watermark_of_a_memory_topic_passes_a_transactional_batch_only_on_dis
     assert_eq!([append(1, false), append(2, true), append(3, false)], [1, 1, 1]);
     world.settle();
     assert_eq!(world.store.partition(slot).high_watermark().offset.get(), 3);
+}
+
+/// No open transaction covers a repeated marker, or that of a partition without records.
+#[test]
+fn the_last_stable_offset_of_a_memory_topic_passes_a_marker_only_on_disk() {
+    let mut world = World::new();
+    let memory = PartitionSettings { durability: Durability::Memory, ..settings() };
+    let slot = world.add_partition_with(0, memory);
+    world.settle();
+    assert_eq!(world.append_abort_marker(slot, 1), Outcome::Pending);
+    let ends = |world: &World| {
+        let partition = world.store.partition(slot);
+        [partition.last_stable(), partition.high_watermark()].map(|it| it.offset.get())
+    };
+    assert_eq!(ends(&world), [0, 1]);
+    world.settle();
+    assert_eq!(ends(&world), [1, 1]);
 }
