@@ -134,6 +134,15 @@ impl Checkpointer {
         matches!(self.phase, Phase::Syncing { .. } | Phase::Writing { .. })
     }
 
+    /// The partitions whose segments the running checkpoint has asked to sync.
+    pub(super) fn syncing_slots(&self) -> impl Iterator<Item = &u32> {
+        let slots = match &self.phase {
+            Phase::Syncing { under_way, .. } => Some(under_way),
+            _ => None,
+        };
+        slots.into_iter().flatten()
+    }
+
     /// Ends the lane's checkpoints. Its last durable one stays valid, since no more files are freed.
     pub(super) fn end(&mut self) {
         (self.phase, self.stop) = (Phase::Idle, StopPhase::Closed);

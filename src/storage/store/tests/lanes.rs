@@ -212,6 +212,29 @@ fn a_hung_disk_stops_no_other_and_refuses_waiting_appends_until_it_responds() {
 }
 
 #[test]
+fn the_segment_writes_of_a_round_or_checkpoint_show_that_a_full_disk_hangs() {
+    for shortage in [DiskShortage::Bytes, DiskShortage::Nothing] {
+        let mut it = TwoDisks::new();
+        it.produce(0, 0);
+        assert_eq!(it.answers(), [Ok(0)]);
+        if shortage == DiskShortage::Bytes {
+            let pace = DiskPace { shortage, ..DiskPace::default() };
+            it.world.store.pace_disks(it.world.now.instant, &mut |_, _| pace);
+            it.world.store.config.sync_bytes = 4 * KIB;
+        }
+        it.stalled = Some(Owner::Log(it.slots[0]));
+        (1..400).for_each(|sequence| _ = it.produce(0, sequence));
+        it.settle();
+        it.world.disk.free.free_bytes = 0;
+        assert!(it.wait(4).contains("directory data has stalled"), "{shortage:?}");
+        it.stalled = None;
+        assert!(it.wait(1).contains("directory data responds again"));
+        assert!(it.world.store.directories().all(|it| it.is_full));
+        assert!(!it.wait(12).contains("has stalled"), "a disk that is only full has not stalled");
+    }
+}
+
+#[test]
 fn the_condition_of_a_queued_append_is_checked_when_it_gets_room() {
     let mut it = TwoDisks::new();
     it.hung = Some(1);
