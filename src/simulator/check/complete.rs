@@ -14,6 +14,15 @@ pub(crate) enum Holding {
     Memory,
 }
 
+impl Holding {
+    pub(crate) fn end_of(self, replica: &Partition) -> Offset {
+        match self {
+            Self::Disk => replica.durable_end().offset,
+            Self::Memory => replica.end().offset,
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, Default)]
 struct CommittedEnd {
     offset: Offset,
@@ -81,10 +90,7 @@ impl CommittedEnds {
         let Some(CommittedEnd { offset, epoch, witness, .. }) = self.0.get(&id) else {
             return Ok(());
         };
-        let held = replica.map_or(Offset::ZERO, |replica| match holding {
-            Holding::Disk => replica.durable_end().offset,
-            Holding::Memory => replica.end().offset,
-        });
+        let held = replica.map_or(Offset::ZERO, |replica| holding.end_of(replica));
         if held < *offset {
             return Err(format!(
                 "has {held} of the {offset} offsets that node {witness} committed"

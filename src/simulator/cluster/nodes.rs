@@ -298,6 +298,7 @@ impl ClusterWorld<'_> {
         };
         process.broker.end_turn(clock, place.shard, disks, &mut wishes);
         self.plan_timer(place);
+        self.watch_removed_leaders(place, &removed);
         self.watch(place);
         self.show_access(place, AccessHistory::observe);
         for wish in wishes {

@@ -26,6 +26,9 @@ pub(super) struct Observations {
     leaders: QuorumLeaders,
     pub(super) committed: CommittedEnds,
     pub(super) crashes: CrashHistory,
+    /// What a removed leader may have committed in the step in which it dropped its replica: the
+    /// records that all in-sync replicas had then.
+    committed_unseen: BTreeMap<TopicPartition, Offset>,
     /// How far the leaders of each partition have compacted it.
     compacted: BTreeMap<TopicPartition, Offset>,
     /// Each replica's log end, and the value of `compacted` when that end last rose.
@@ -49,6 +52,12 @@ pub(super) struct Observations {
     /// When a check first found an in-sync replica lagging on the node that cannot fetch.
     pub(super) lagging_since: BTreeMap<TopicPartition, u64>,
     pub(super) saturation: Saturation,
+}
+
+impl Observations {
+    fn replicated(&self, id: TopicPartition) -> Offset {
+        self.committed.end(id).max(self.committed_unseen.get(&id).copied().unwrap_or_default())
+    }
 }
 
 impl ClusterWorld<'_> {
@@ -125,7 +134,7 @@ impl ClusterWorld<'_> {
             let result = self.check_complete(id, state, Some(place.node).filter(|_| !has_risen));
             self.model.judge("complete", result);
             if partition.is_leader() && !self.layout.elects_uncleanly {
-                let result = replicated::check(&self.model, partition, self.seen.committed.end(id));
+                let result = replicated::check(&self.model, partition, self.seen.replicated(id));
                 self.model.judge("replicated", result);
             }
         }
@@ -146,6 +155,14 @@ impl ClusterWorld<'_> {
     pub(super) fn watch_removed_leaders(&mut self, place: ShardPlace, removed: &[TopicPartition]) {
         for id in removed {
             let (replica, image) = (self.nodes[place.node].replica(*id), self.model.image());
+            if replica.is_none()
+                && let Some(state) = image.as_ref().and_then(|it| it.partition(*id))
+            {
+                let nodes = state.in_sync_replicas.iter().filter_map(|it| node_index(*it));
+                let copies = nodes.filter_map(|it| self.nodes[it].replica(*id));
+                let end = copies.map(|it| self.holding(*id).end_of(it)).min();
+                self.seen.committed_unseen.insert(*id, end.unwrap_or_default());
+            }
             if replica.is_some_and(|it| self.seen.committed.note(node_id(place.node), it))
                 && let Some(state) = image.as_ref().and_then(|it| it.partition(*id))
             {

@@ -41,7 +41,7 @@ struct WatchedReplica {
     shard: u16,
 }
 
-/// A leader that has left its shard. The commit of its last turn there is not seen until a shard
+/// A leader that has left its shard or stepped down. The commit of its last turn is not seen until a shard
 /// leads the partition again, so the check of its acknowledgements waits.
 #[derive(Clone, Debug, Default)]
 struct DepartedLeader {
@@ -121,7 +121,10 @@ impl SiteModel {
         for (&(owner, id), replica) in &self.replicas {
             if (owner, replica.shard) == (node, number)
                 && replica.led_epoch.is_some()
-                && shard.store().slot(id).is_none()
+                && shard
+                    .store()
+                    .slot(id)
+                    .is_none_or(|slot| !shard.store().partition(slot).is_leader())
             {
                 let leader = self.departed.entry(id).or_default();
                 leader.epoch = leader.epoch.max(replica.led_epoch);
