@@ -25,9 +25,11 @@ pub(super) struct DiskProbe {
     begun: Instant,
     pub(super) timer: WaitTimer,
     pub(super) waits: DiskWaits,
-    /// Opening and allocating the file may wait for the file system's journal, even on a sound disk.
-    /// These waits count only while the probe is overdue.
+    /// Creating and allocating the file may wait for the file system's journal, even on a sound disk.
+    /// These waits count only while the probe is overdue. With an existing file each wait counts,
+    /// since a disk may stall for the first request and then take all others at once.
     preparation: DiskWaits,
+    is_allocated: bool,
 }
 
 impl DiskProbe {
@@ -35,7 +37,11 @@ impl DiskProbe {
         let (timer, waits) = (WaitTimer::new(now), DiskWaits::default());
         let path = directory.join(FILE);
         let open = DiskOp::Open { path, mode: OpenMode::DirectSync, create: true };
-        (Self { opened: None, writes: 0, begun: now, timer, waits, preparation: waits }, open)
+        let (preparation, is_allocated) = (waits, false);
+        (
+            Self { opened: None, writes: 0, begun: now, timer, waits, preparation, is_allocated },
+            open,
+        )
     }
 
     /// The waits so far, if the probe is overdue.
@@ -49,7 +55,11 @@ impl DiskProbe {
     /// Returns the next request, or `None` at the end. An error ends the probe: failed and full
     /// disks are the store's concern.
     pub(super) fn answered(&mut self, now: Instant, result: DiskResult) -> Option<DiskOp> {
-        let waits = if self.writes > 1 { &mut self.waits } else { &mut self.preparation };
+        if let Ok(DiskDone::Opened { len, .. }) = &result {
+            self.is_allocated = *len >= WRITE_BYTES as u64;
+        }
+        let counts = self.is_allocated || self.writes > 1;
+        let waits = if counts { &mut self.waits } else { &mut self.preparation };
         waits.add(self.timer.read(now));
         if let DiskDone::Opened { file, .. } = result.ok()? {
             // Some disks skip writes of zeros.

@@ -13,8 +13,13 @@ enum ModelSpeed {
     /// This many writes complete at once in each 100 ms, and the next one waits for the rest.
     Throttled(u64),
     StalledUntil(u64),
+    /// The disk works only in the first 70 ms of each period, which is enough for a whole probe.
+    Pulsing {
+        period: u64,
+        stalls_opens: bool,
+    },
 }
-use ModelSpeed::{Millis, StalledUntil, Throttled};
+use ModelSpeed::{Millis, Pulsing, StalledUntil, Throttled};
 
 #[derive(Default)]
 struct ModelBroker {
@@ -23,6 +28,7 @@ struct ModelBroker {
     conditions: DiskConditions,
     durable_at: u64,
     probing: Option<(u64, u32, DiskOp)>,
+    files: Option<AnsweringDisk>,
     /// The current 100 ms, and the writes in them.
     slice: (u64, u64),
 }
@@ -35,6 +41,8 @@ impl ModelBroker {
             Throttled(writes) if self.slice.1 > writes => (now + 1).next_multiple_of(100),
             Throttled(_) => now + 1,
             StalledUntil(end) => end.max(now + 1),
+            Pulsing { period, .. } if now % period >= 70 => now.next_multiple_of(period),
+            Pulsing { .. } => now + 1,
         }
     }
 }
@@ -79,9 +87,7 @@ impl ModelCluster {
     fn turn(&mut self, index: usize, speed: ModelSpeed, facts: &[JudgeFacts<'_>; 3]) {
         let (it, now, own) = (&mut self.brokers[index], self.now, &facts[index]);
         if let Some((_, token, op)) = it.probing.take_if(|it| it.0 <= now) {
-            let is_open = matches!(op, DiskOp::Open { .. });
-            let done = Ok(crate::io::DiskDone::Done);
-            let result = if is_open { AnsweringDisk::new(1 << 30).answer(op) } else { done };
+            let result = it.files.get_or_insert_with(|| AnsweringDisk::new(1 << 30)).answer(op);
             it.judge.disk_answered(own, token, result);
         }
         if let Some(waits) = it.meter.check(own.now, |_| now < it.durable_at) {
@@ -98,7 +104,10 @@ impl ModelCluster {
             let it = &mut self.brokers[index];
             match output {
                 JudgeOutput::Disk(token, op) => {
-                    it.probing = Some((it.write(now, speed), token, op))
+                    let is_cached = matches!(speed, Pulsing { stalls_opens: false, .. })
+                        && matches!(op, DiskOp::Open { .. });
+                    let done_at = if is_cached { now + 1 } else { it.write(now, speed) };
+                    it.probing = Some((done_at, token, op));
                 }
                 JudgeOutput::Publish(conditions) => it.conditions = conditions,
                 JudgeOutput::Report(to, report) => {
@@ -129,6 +138,19 @@ fn a_slow_disk_gives_way_until_it_heals_whether_busy_or_idle() {
             cluster.run(20, QUICK, QUICK);
             assert!(cluster.brokers.iter().all(|it| it.judge.deadline().is_none()));
         }
+    }
+}
+
+#[test]
+fn a_disk_that_is_quick_between_its_stalls_gives_way() {
+    for (period, stalls_opens) in [(320, false), (470, false), (1020, false), (1020, true)] {
+        let speed = Pulsing { period, stalls_opens };
+        let mut cluster = ModelCluster::default();
+        cluster.run(5, QUICK, QUICK);
+        assert_eq!(cluster.run(12, speed, QUICK), [Sound, Slow], "{speed:?}");
+        assert_eq!(cluster.run(60, speed, QUICK), [Slow], "{speed:?}");
+        assert_eq!(cluster.run(20, QUICK, QUICK), [Slow, Sound], "{speed:?}");
+        assert_eq!(cluster.run(60, speed, speed), [Sound], "{speed:?}");
     }
 }
 
