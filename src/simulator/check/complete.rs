@@ -29,6 +29,8 @@ struct CommittedEnd {
     /// The leader epoch of the last committed record.
     epoch: Option<LeaderEpoch>,
     witness: NodeId,
+    /// Whether the witness has committed records since the last unclean election, as the leader.
+    is_witness_current: bool,
     /// The epoch of the last unclean election, and the offset below which all replicas still agree.
     unclean: Option<(LeaderEpoch, Offset)>,
 }
@@ -52,11 +54,13 @@ impl CommittedEnds {
     pub(crate) fn note(&mut self, witness: NodeId, replica: &Partition) -> bool {
         let (known, offset) =
             (self.0.entry(replica.id).or_default(), replica.high_watermark().offset);
-        let is_current = |(since, _)| replica.is_leader() && replica.leader_epoch >= since;
+        // A leader can commit records and become a follower within one turn.
+        let has_led = replica.is_leader() || known.is_witness_current && known.witness == witness;
+        let is_current = |(since, _)| has_led && replica.leader_epoch >= since;
         let has_risen = offset > known.offset && known.unclean.is_none_or(is_current);
         if has_risen {
-            *known =
-                CommittedEnd { offset, epoch: epoch_before(replica, offset), witness, ..*known };
+            let epoch = epoch_before(replica, offset);
+            *known = CommittedEnd { offset, epoch, witness, is_witness_current: true, ..*known };
         }
         has_risen
     }
@@ -78,7 +82,8 @@ impl CommittedEnds {
     /// Records that the leader of `epoch` may lack the committed records from `offset` on.
     pub(crate) fn lose_from(&mut self, id: TopicPartition, epoch: LeaderEpoch, offset: Offset) {
         let known = self.0.entry(id).or_default();
-        *known = CommittedEnd { offset, epoch: None, unclean: Some((epoch, offset)), ..*known };
+        let (witness, unclean) = (known.witness, Some((epoch, offset)));
+        *known = CommittedEnd { offset, witness, unclean, ..CommittedEnd::default() };
     }
 
     pub(crate) fn check(
