@@ -127,6 +127,32 @@ impl Manifest {
         self.adopt_since(epoch, &own, Some(limit)) + self.adopt_since(epoch, unnamed, Some(limit))
     }
 
+    /// Closes gaps between the uploads of later leaders with the segments of earlier ones, up to the
+    /// offset `limit`. Returns the number of adopted segments.
+    ///
+    /// A leader uploads from the end of its manifest. If it began exactly where the earlier segments
+    /// end, and no other upload precedes it, then it had adopted them. The log must not have been cut.
+    pub(super) fn bridge_gaps(&mut self, unnamed: &[RemoteSegment], limit: Offset) -> usize {
+        let mut count = 0;
+        while let Some(epoch) = self.segments.last().map(|it| it.name.leader_epoch) {
+            let (later, mut earlier): (Vec<RemoteSegment>, Vec<_>) =
+                unnamed.iter().partition(|it| it.name.leader_epoch >= epoch);
+            let starts = later.iter().map(|it| it.name.base_offset);
+            let Some(resumed) = starts.filter(|it| self.end < *it && *it <= limit).min() else {
+                break;
+            };
+            earlier.retain(|it| it.end_offset <= resumed);
+            let mut bridged = self.clone();
+            let bridging = bridged.adopt_since(LeaderEpoch::default(), &earlier, None);
+            if bridged.end != resumed {
+                break;
+            }
+            *self = bridged;
+            count += bridging + self.adopt_since(epoch, &later, Some(limit));
+        }
+        count
+    }
+
     fn adopt_since(
         &mut self,
         mut epoch: LeaderEpoch,

@@ -258,6 +258,25 @@ fn the_local_logs_leader_fills_a_hole_after_a_later_leaders_shorter_upload() {
     assert_eq!(adopted(&[(10, 25, 4)], &[(10, 40, 2)]), (vec![25], vec![]));
 }
 
+/// The leader of epoch 3 has uploaded one segment again, and that of epoch 4 has adopted the next.
+#[test]
+fn earlier_uploads_close_a_gap_only_if_a_later_leader_went_on_at_their_end() {
+    let adopted = |found: &[(i64, i64, i32)]| {
+        let (mut it, start) = (manifest(&[0]), Offset::new(60));
+        let found = Vec::from_iter([&[(10, 20, 3)], found].concat().into_iter().map(unnamed));
+        let count = it.adopt(&found, Some(start)) + it.bridge_gaps(&found, start);
+        assert_eq!(count, it.segments.len() - 1);
+        ends(&Manifest::decode(&it.encode()).unwrap().segments[1..])
+    };
+    assert_eq!(adopted(&[(20, 30, 1), (30, 70, 4)]), [20, 30, 60]);
+    assert_eq!(adopted(&[(20, 25, 1), (25, 60, 2), (60, 70, 4)]), [20, 25, 60]);
+    let twice = [(20, 30, 1), (30, 40, 4), (40, 50, 3), (50, 60, 5)];
+    assert_eq!(adopted(&twice), [20, 30, 40, 50, 60]);
+    for unproven in [&[(20, 60, 1)][..], &[(20, 25, 1), (30, 60, 4)], &[(20, 35, 1), (30, 60, 4)]] {
+        assert_eq!(adopted(unproven), [20]);
+    }
+}
+
 #[test]
 fn records_that_a_later_leader_may_have_cut_are_not_adopted() {
     let adopted = |found: &[(i64, i64, i32)], local_epoch| {

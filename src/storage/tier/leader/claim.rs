@@ -203,6 +203,9 @@ fn reach_local_log(
             drop_disputed(&mut unnamed, epochs);
         }
         count += next.adopt_from_earlier_leaders(&unnamed, start, epochs.epoch_at(start));
+        if !may_be_cut {
+            count += next.bridge_gaps(&unnamed, start);
+        }
     }
     if count > 0 {
         notes.push(format!("the manifest was out of date: adopted {count} segment(s) after it"));
