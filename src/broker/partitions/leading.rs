@@ -90,7 +90,9 @@ impl Leading {
         let (id, end) = (partition.id, partition.end().offset);
         if partition.durable_end().offset < end {
             let directory = partition.log.log_directory().id;
-            self.disks.meter.awaits(now, directory, AwaitedAppend { id, end: Some(end) });
+            let is_delayed = partition.settings.durability != Durability::Disk;
+            let append = AwaitedAppend { id, end: Some(end), is_delayed };
+            self.disks.meter.awaits(now, directory, append);
         }
     }
 
@@ -136,7 +138,7 @@ impl PartitionService {
     #[inline]
     pub(crate) fn check_waits(&mut self, now: Instant) -> Option<Vec<(Uuid, DiskWaits)>> {
         let store = &self.store;
-        self.leading.disks.meter.check(now, |AwaitedAppend { id, end }| {
+        self.leading.disks.meter.check(now, |AwaitedAppend { id, end, .. }| {
             let Some(slot) = store.slot(id) else { return false };
             let partition = store.partition(slot);
             let is_pending = match end {
@@ -257,7 +259,7 @@ impl Partitions<'_> {
         let replica = (id, follower.node);
         let is_move_paused = if is_awaited { None } else { self.is_move_paused(slot, replica) };
         let partition = self.store.partition(slot);
-        // The store delays the writes of other topics on purpose, which would hide a slow peer.
+        // The writes of other topics are delayed on purpose, and are timed only when a disk stalls.
         if partition.settings.durability == Durability::Disk {
             self.leading.time_appends(self.now.instant, partition);
         }

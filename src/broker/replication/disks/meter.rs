@@ -10,6 +10,8 @@ const STEP_MIN: Duration = Duration::from_millis(2);
 const STEP_MAX: Duration = Duration::from_millis(100);
 /// Longer waits count as this one, which keeps the sums of their squares in range.
 const WAIT_MAX: Duration = Duration::from_secs(60);
+/// Longer than the store ever delays a write on purpose.
+const INTENDED_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// A mean in which each wait weighs as much as it lasts. It is the wait that a record meets at a
 /// random moment, however many quick writes lie between two long ones.
@@ -101,6 +103,15 @@ pub struct AwaitedAppend {
     /// The offset up to which the log must be durable. `None` stands for all batches that a
     /// follower has fetched, including those that wait for room.
     pub end: Option<Offset>,
+    /// Set if the store delays the write on purpose. A short wait then says nothing about the disk,
+    /// and would hide a slow peer.
+    pub is_delayed: bool,
+}
+
+impl AwaitedAppend {
+    fn is_due_to_disk(&self, timer: &WaitTimer) -> bool {
+        !self.is_delayed || timer.proven >= INTENDED_DELAY_MAX
+    }
 }
 
 #[derive(Debug)]
@@ -109,7 +120,7 @@ struct MeteredDirectory {
     timed: Option<(AwaitedAppend, WaitTimer)>,
     /// The latest append after the timed one. It is timed next, since it may be the last.
     next: Option<AwaitedAppend>,
-    waits: DiskWaits,
+    waits: Option<DiskWaits>,
 }
 
 #[derive(Debug, Default)]
@@ -132,8 +143,8 @@ impl WaitMeter {
                 if self.directories.is_empty() {
                     self.window_end = window_end(now);
                 }
-                let waits = DiskWaits::default();
-                self.directories.push(MeteredDirectory { id: directory, timed, next: None, waits });
+                let metered = MeteredDirectory { id: directory, timed, next: None, waits: None };
+                self.directories.push(metered);
             }
         }
         self.deadline = Some(self.deadline.unwrap_or(self.window_end).min(timer.deadline()));
@@ -164,7 +175,9 @@ impl WaitMeter {
             if is_pending(*append) {
                 timer.still_waits(now);
             } else {
-                waits.add(timer.read(now));
+                if append.is_due_to_disk(timer) {
+                    waits.get_or_insert_default().add(timer.read(now));
+                }
                 *timed =
                     next.take().filter(|it| is_pending(*it)).map(|it| (it, WaitTimer::new(now)));
             }
@@ -182,11 +195,11 @@ impl WaitMeter {
         self.window_end = window_end(now);
         let mut ended = Vec::new();
         self.directories.retain_mut(|it| {
-            let mut waits = core::mem::take(&mut it.waits);
-            if let Some((_, timer)) = it.timed {
-                waits.add(DiskWaits { pending: timer.proven, ..timer.read(now) });
+            if let Some((_, timer)) = it.timed.filter(|(it, timer)| it.is_due_to_disk(timer)) {
+                let running = DiskWaits { pending: timer.proven, ..timer.read(now) };
+                it.waits.get_or_insert_default().add(running);
             }
-            ended.push((it.id, waits));
+            ended.extend(it.waits.take().map(|waits| (it.id, waits)));
             it.timed.is_some()
         });
         ended

@@ -95,7 +95,8 @@ impl ModelCluster {
         }
         if it.durable_at <= now && !self.is_idle && now.is_multiple_of(2) {
             it.durable_at = it.write(now, speed);
-            it.meter.awaits(own.now, DIRECTORY, AwaitedAppend { id: partition(0), end: None });
+            let append = AwaitedAppend { id: partition(0), end: None, is_delayed: false };
+            it.meter.awaits(own.now, DIRECTORY, append);
         }
         if it.judge.deadline().is_some_and(|due| due <= own.now) {
             it.judge.tick(own);
@@ -177,6 +178,19 @@ fn a_short_stall_and_a_starved_process_are_not_slow_disks() {
     assert_eq!(cluster.run(10, StalledUntil(7_400), QUICK), [Sound]);
     cluster.starved_millis = 80;
     assert_eq!(cluster.run(20, QUICK, QUICK), [Sound]);
+}
+
+#[test]
+fn an_intended_delay_is_not_a_wait_for_the_disk_but_a_stall_is() {
+    let longest_wait = |is_delayed, durable_at| {
+        let mut meter = WaitMeter::default();
+        meter.awaits(at(0), DIRECTORY, AwaitedAppend { id: partition(0), end: None, is_delayed });
+        let windows = (1..5_000).filter_map(|now| meter.check(at(now), |_| now < durable_at));
+        windows.flatten().map(|(_, waits)| waits.at_most().as_millis()).max()
+    };
+    assert_eq!(longest_wait(false, 25), Some(25));
+    assert_eq!(longest_wait(true, 25), None);
+    assert_eq!(longest_wait(true, 3_000), Some(3_000));
 }
 
 #[test]

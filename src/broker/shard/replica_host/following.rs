@@ -208,7 +208,7 @@ impl FetcherHost<'_> {
     /// Times a partition's wait for its disk. Returns a pause if the fetcher should go on without it.
     fn await_disk(&mut self, id: TopicPartition, slot: u32) -> Option<Duration> {
         let directory = self.service.partition(slot).log.log_directory().id;
-        let append = AwaitedAppend { id, end: None };
+        let append = AwaitedAppend { id, end: None, is_delayed: false };
         self.service.leading_mut().disks.meter.awaits(self.now.instant, directory, append);
         let has_other_disks = self.service.store().directories().nth(1).is_some();
         // On a shared connection, other shards wait too.
