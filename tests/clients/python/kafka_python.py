@@ -87,7 +87,14 @@ def join(bootstrap, topic, group):
 
     def poll():
         # Version 3.0 drops the assignment of a join that ends between two polls, so the join gets a long one.
-        polled = consumer.poll(timeout_ms=200 if consumer.assignment() else 5000, max_records=200)
+        try:
+            polled = consumer.poll(timeout_ms=200 if consumer.assignment() else 5000, max_records=200)
+        except kafka.errors.KafkaConnectionError as error:
+            # It lets a refused connection escape while it looks for the coordinator and no broker runs.
+            if "ECONNREFUSED" not in str(error):
+                raise
+            print("poll:", error, file=sys.stderr)
+            return []
         # It also keeps its position in a partition that it gets again, even if another member has read on meanwhile.
         if rebalances.has_new_assignment:
             rebalances.has_new_assignment = False
