@@ -81,7 +81,7 @@ pub(super) fn judge(goal: &Goal, outcomes: &Outcomes) -> JudgedGoal {
 }
 
 fn judge_condition(condition: Condition, outcomes: &Outcomes) -> JudgedCondition {
-    let ours = values(&condition.ours, outcomes);
+    let ours = paired_values(&condition.ours, condition.reference.as_ref(), outcomes);
     let reference = condition.reference.as_ref().map(|it| values(it, outcomes)).transpose();
     let unknown = ours.as_ref().err().or(reference.as_ref().err()).cloned();
     let (ours, rounds) = (ours.unwrap_or_default(), reference.ok().flatten());
@@ -111,7 +111,7 @@ fn judge_condition(condition: Condition, outcomes: &Outcomes) -> JudgedCondition
 }
 
 /// The rounds of a reference without its bad outliers, which would count as our win. The judged side
-/// keeps all of its rounds.
+/// keeps its outliers.
 pub(super) struct UsualRounds {
     /// If all rounds are outliers, this is the best half of a turn.
     pub(super) spread: Spread,
@@ -148,6 +148,20 @@ pub(super) fn values(reading: &Reading, outcomes: &Outcomes) -> Result<Vec<f64>,
     let rounds = rounds.ok_or_else(|| format!("{} had no turn", of.peer))?;
     let values: Option<Vec<f64>> = rounds.iter().map(|it| it.get(figure).copied()).collect();
     values.ok_or_else(|| format!("a turn of {} has no {figure}", of.peer))
+}
+
+/// Our figure in the rounds in which `other` had a turn too. A shared host can double its speed
+/// between rounds, so later ones say nothing about the ratio.
+pub(super) fn paired_values(
+    ours: &Reading,
+    other: Option<&Reading>,
+    outcomes: &Outcomes,
+) -> Result<Vec<f64>, String> {
+    let mut ours = values(ours, outcomes)?;
+    if let Some(Ok(other)) = other.map(|it| values(it, outcomes)) {
+        ours.truncate(other.len());
+    }
+    Ok(ours)
 }
 
 fn median(values: Vec<f64>) -> Option<f64> {
@@ -210,6 +224,13 @@ mod tests {
         let with = |ours| outcomes(&[("millstream", ours), ("kafka", &[4.0, 10.0, 11.0])]);
         assert_eq!(verdict(HALF_OF_KAFKA, &with(&[90.0, 5.0, 4.0])), Verdict::Reached);
         assert_eq!(verdict(HALF_OF_KAFKA, &with(&[0.1, 5.1, 6.0])), MISSED);
+    }
+
+    #[test]
+    fn rounds_without_a_turn_of_the_reference_are_not_judged() {
+        let with = |ours| outcomes(&[("millstream", ours), ("kafka", &[10.0])]);
+        assert_eq!(verdict(HALF_OF_KAFKA, &with(&[6.0, 3.0, 2.0])), MISSED);
+        assert_eq!(verdict(HALF_OF_KAFKA, &with(&[4.0, 8.0, 9.0])), Verdict::Reached);
     }
 
     #[test]

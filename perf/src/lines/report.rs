@@ -1,7 +1,9 @@
 //! Verdicts as Markdown: a table of conditions for each limit, and then a row for each line.
 
 use super::goals::{Bottleneck, Bound, Condition, Line, Pairing, Reading};
-use super::judge::{JudgedCondition, JudgedGoal, Outcomes, UsualRounds, Verdict, judge, values};
+use super::judge::{
+    JudgedCondition, JudgedGoal, Outcomes, UsualRounds, Verdict, judge, paired_values, values,
+};
 use crate::figures::{SECONDS, Spread};
 use crate::table::short;
 
@@ -53,9 +55,9 @@ pub(super) fn report(title: &str, lines: &[Line], outcomes: &Outcomes) -> String
 }
 
 /// Our figure as another peer has it under the same workload.
-fn beside(ours: &Reading, peer: &str, outcomes: &Outcomes) -> Option<UsualRounds> {
+fn beside(ours: &Reading, peer: &str) -> Reading {
     let of = Pairing { workload: ours.of.workload.clone(), peer: peer.to_owned() };
-    UsualRounds::of(&Reading { of, figure: ours.figure.clone() }, outcomes)
+    Reading { of, figure: ours.figure.clone() }
 }
 
 fn with_outliers(value: f64, outliers: &[f64]) -> String {
@@ -69,28 +71,31 @@ fn with_outliers(value: f64, outliers: &[f64]) -> String {
 
 /// The figure of a Kafka with our layout. It is won only if each of our rounds beats each of Kafka's.
 fn against_kafka(ours: &Reading, outcomes: &Outcomes) -> Option<String> {
-    let kafka = beside(ours, &ours.of.peer.replace("millstream", "kafka"), outcomes)?;
+    let theirs = beside(ours, &ours.of.peer.replace("millstream", "kafka"));
+    let kafka = UsualRounds::of(&theirs, outcomes)?;
+    let paired = paired_values(ours, Some(&theirs), outcomes).ok().and_then(Spread::over);
     let badness = |value| Bound::no_worse(&ours.figure).badness(value);
     let beats = |a: f64, b: f64| badness(a) + EVEN_SHARE * b < badness(b);
     let Spread { median, least, most } = kafka.spread;
-    let verdict = match values(ours, outcomes).ok().and_then(Spread::over) {
+    let verdict = match values(ours, outcomes).ok().and_then(Spread::over).zip(paired) {
         None => "",
-        Some(ours) if beats(ours.least, most) && beats(ours.most, least) => ", won",
-        Some(ours) if beats(median, ours.median) => ", lost",
+        Some((ours, _)) if beats(ours.least, most) && beats(ours.most, least) => ", won",
+        Some((_, paired)) if beats(median, paired.median) => ", lost",
         Some(_) => ", even",
     };
     Some(with_outliers(median, &kafka.outliers) + verdict)
 }
 
-/// The number of turns, and the measured seconds of the shortest.
-fn turns(of: &Pairing, outcomes: &Outcomes) -> Option<String> {
-    let rounds = outcomes.get(of)?.as_ref().ok()?;
-    Some(format!("{} x {} s", rounds.len(), Spread::of(SECONDS, rounds)?.least))
+/// The number of our turns that are judged, and the measured seconds of the shortest.
+fn turns(Condition { ours, reference, .. }: &Condition, outcomes: &Outcomes) -> Option<String> {
+    let seconds = Reading { figure: SECONDS.to_owned(), ..ours.clone() };
+    let seconds = paired_values(&seconds, reference.as_ref(), outcomes).ok()?;
+    Some(format!("{} x {} s", seconds.len(), Spread::over(seconds.clone())?.least))
 }
 
 fn row(label: &str, judged: &JudgedCondition, outcomes: &Outcomes) -> String {
     let Condition { ours, reference, bound, worst_round, within_spread } = &judged.condition;
-    let bare_writer = beside(ours, "limit:write-once", outcomes);
+    let bare_writer = UsualRounds::of(&beside(ours, "limit:write-once"), outcomes);
     let number =
         |value: Option<f64>| value.filter(|it| it.is_finite()).map(short).unwrap_or_default();
     let Reading { of, figure } = ours;
@@ -100,7 +105,7 @@ fn row(label: &str, judged: &JudgedCondition, outcomes: &Outcomes) -> String {
             "millstream" => of.workload.clone(),
             peer => format!("{}, {peer}", of.workload),
         },
-        turns(of, outcomes).unwrap_or_default(),
+        turns(&judged.condition, outcomes).unwrap_or_default(),
         if *worst_round { format!("{figure}, worst round") } else { figure.clone() },
         number(judged.ours),
         against_kafka(ours, outcomes).unwrap_or_default(),
@@ -152,6 +157,7 @@ mod tests {
         assert_eq!(cell("ms", &[8.0, 9.0], &[10.0, 12.0]), "11.0, won");
         assert_eq!(cell("ms", &[1.0, 11.0], &[10.0, 12.0]), "11.0, even");
         assert_eq!(cell("ms", &[20.0], &[13.0, 410.0]), "13.0 (outliers: 410), lost");
+        assert_eq!(cell("ms", &[12.0, 8.0, 6.0], &[10.0]), "10.0, lost");
         assert_eq!(cell("MB/s", &[30.0], &[60.0]), "60.0, lost");
         assert_eq!(cell("MB/s", &[70.0], &[60.0]), "60.0, won");
     }
