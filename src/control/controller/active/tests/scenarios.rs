@@ -390,6 +390,22 @@ fn a_failed_directory_takes_its_replicas_offline() {
 }
 
 #[test]
+fn a_repeated_registration_brings_a_directory_back_only_while_fenced() {
+    let mut bench = ControlBench::with_brokers(1, &[]);
+    let disks = [1, 2].map(|low| Uuid::from_halves(3, low));
+    let mut broker = bench.process(2);
+    broker.log_directories = vec![DirectoryState::online(disks[1])];
+    bench.register(&broker).unwrap();
+    broker.log_directories = disks.map(DirectoryState::online).into();
+    bench.register(&broker).unwrap();
+    assert!(bench.broker(2).has_online_directory(disks[0]));
+
+    assert!(!bench.beat(2, |it| it.offline_directories = vec![disks[0]]).is_fenced);
+    bench.register(&broker).unwrap();
+    assert!(!bench.broker(2).has_online_directory(disks[0]));
+}
+
+#[test]
 fn stale_and_invalid_in_sync_changes_are_refused() {
     let mut bench = ControlBench::with_brokers(3, &[]);
     let id = bench.assign(&[1, 2]);
