@@ -115,8 +115,8 @@ impl ActiveController {
                     (known.is_fenced, known.is_shutting_down);
                 broker.cordoned_directories.clone_from(&known.cordoned_directories);
                 // A directory that has failed stays offline until the broker restarts. A run that
-                // was never unfenced may pass its incarnation id on to the next, so a fenced broker
-                // is believed. The heartbeat that unfences it reports any failure again.
+                // was never unfenced may pass its incarnation id on to the next run, so a fenced
+                // broker's new list counts. The heartbeat that unfences it reports failures again.
                 if !known.log_directories.is_empty() && !known.is_fenced {
                     broker.log_directories.clone_from(&known.log_directories);
                 }
