@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::balancing::SimLoads;
 use super::disks::Disks;
 use crate::balance::ThreadTimes;
+use crate::check::memory::ReplayedTails;
 use crate::config::{BrokerSettings, Compression, Endpoint};
 use crate::connection::{Outbox, Piece};
 use crate::io::simulated::SimDisk;
@@ -207,6 +208,7 @@ pub(super) struct SimBroker {
     /// `None` keeps each shard at its shares.
     pools: Option<PoolLedger>,
     pub(super) loads: SimLoads,
+    pub(super) replayed: Vec<ReplayedTails>,
     effects: Vec<Effect>,
     flushes: Vec<ConnectionId>,
 }
@@ -216,6 +218,7 @@ impl SimBroker {
         Self {
             pools: None,
             loads: SimLoads::new(configs[0].seed, configs.len()),
+            replayed: vec![ReplayedTails::default(); configs.len()],
             shards: configs.into_iter().map(|config| Some(Shard::new(config))).collect(),
             homes: BTreeMap::new(),
             effects: Vec::new(),

@@ -2,6 +2,7 @@
 
 use crate::broker::SimBroker;
 use crate::shard::{Pool, Shard};
+use crate::store::Store;
 
 /// Bytes by which the in-memory tails may exceed their limit. This covers one append that was
 /// admitted just below the limit, and memory that a send still references.
@@ -11,6 +12,25 @@ const SLACK_BYTES: usize = 256 << 10;
 const REQUEST_BYTES_MAX: usize = 96 << 10;
 /// Batches in flight to other cores may take 1/`LENT_SHARE` of a shard's request memory.
 const LENT_SHARE: usize = 4;
+/// The most tail memory that a run may have. Each start draws its own limits.
+const REPLAYED_BYTES_MAX: usize = 1 << 20;
+
+/// The tails that a shard has from its start. Replay must hold all that the earlier run had logged,
+/// even if that run had more memory. After the start, this allowance only shrinks.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ReplayedTails {
+    bytes: usize,
+    is_start_over: bool,
+}
+
+impl ReplayedTails {
+    fn follow(&mut self, store: &Store) -> usize {
+        let most = if self.is_start_over { self.bytes } else { REPLAYED_BYTES_MAX };
+        self.bytes = store.tail_bytes().min(most);
+        self.is_start_over |= store.may_resize();
+        self.bytes
+    }
+}
 
 pub(crate) fn check(broker: Option<&mut SimBroker>) -> Result<(), String> {
     let Some(broker) = broker else { return Ok(()) };
@@ -28,9 +48,10 @@ pub(crate) fn check(broker: Option<&mut SimBroker>) -> Result<(), String> {
             return Err(format!("the shards have borrowed more than the pool `{}`", pool.name()));
         }
     }
-    for shard in broker.shards.iter_mut().flatten() {
+    for (shard, replayed) in broker.shards.iter_mut().zip(&mut broker.replayed) {
+        let Some(shard) = shard else { continue };
         let (tails, most) = (shard.store().tail_bytes(), shard.store().tail_bytes_max());
-        if tails > most + SLACK_BYTES {
+        if tails > most.max(replayed.follow(shard.store())) + SLACK_BYTES {
             return Err(format!("tails hold {tails} of {most} bytes"));
         }
         let lent = shard.lent_bytes();
