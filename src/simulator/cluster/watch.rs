@@ -334,6 +334,7 @@ impl ClusterWorld<'_> {
         });
         self.report.cluster.memory_losses += 1;
         self.seen.committed.lose_from(id, state.leader_epoch, synced);
+        self.seen.committed_unseen.entry(id).and_modify(|end| *end = synced.min(*end));
         let known = self.model.partitions.entry((id.topic, id.partition.get())).or_default();
         known.acknowledged.retain(|offset, _| *offset < synced.get());
         known.shown.retain(|offset, _| *offset < synced.get());
