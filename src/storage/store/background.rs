@@ -69,7 +69,7 @@ impl Store {
         result: DiskResult,
         now: Now,
     ) -> Result<(), StoreFault> {
-        owner.slot().into_iter().for_each(|slot| self.table.request_completed(slot));
+        self.table.request_completed(owner);
         let mut checks_again = false;
         let result = match owner {
             Owner::Retention(slot) => {

@@ -402,7 +402,7 @@ impl Store {
         token: u32,
         result: DiskResult,
     ) -> Result<(), StoreFault> {
-        self.table.request_completed(slot);
+        self.table.request_completed(Owner::Log(slot));
         self.committer.count_request(&self.table[slot], token);
         if self.is_online(slot)
             && let Err(DirectoryFault(index, error)) =

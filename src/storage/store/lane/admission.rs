@@ -338,7 +338,7 @@ impl Committer {
         }
         for index in self.lanes.indexes() {
             let is_pending = self.awaits_own_disk(index, directories, table)
-                || self.awaits_segments(index, table, out);
+                || self.awaits_segments(index, table);
             let lane = &mut self.lanes[index];
             if let Some(is_stalled) = lane.watch.check(is_pending) {
                 out.log(stall_event(&directories.place(lane.directory()).path, is_stalled));
@@ -366,10 +366,10 @@ impl Committer {
 
     /// Whether a lane's round or checkpoint waits for segments that have their space. Only this shows
     /// that a full disk hangs, since it gets no commits.
-    fn awaits_segments(&self, index: LaneIndex, table: &PartitionTable, out: &Outputs) -> bool {
+    fn awaits_segments(&self, index: LaneIndex, table: &PartitionTable) -> bool {
         let queues = self.deferred.queues.iter().filter(|it| it.lane == index);
         let rounds = queues.flat_map(|it| &it.syncing).flat_map(|it| &it.slots[it.done..]);
         let mut slots = rounds.chain(self.lanes[index].checkpointer.syncing_slots());
-        slots.any(|slot| table.awaits_disk(*slot, out) && !table[*slot].log.is_starved())
+        slots.any(|slot| table.log_awaits_disk(*slot) && !table[*slot].log.is_starved())
     }
 }

@@ -38,14 +38,20 @@ pub(super) fn is_transferable(partition: &Partition) -> bool {
     !settings.is_internal && !settings.cleanup.compact && settings.tiering == TierMode::Off
 }
 
+#[derive(Clone, Copy, Default)]
+struct RequestCounts {
+    of_log: u32,
+    of_jobs: u32,
+}
+
 #[derive(Default)]
 pub(super) struct PartitionTable {
     partitions: Slab<StoredPartition>,
     slots: Map<TopicPartition, u32>,
     /// Partitions with changes that no checkpoint has recorded, by lane.
     changed: Vec<Vec<u32>>,
-    /// Number of disk requests in flight, by slot.
-    outstanding: Vec<u32>,
+    /// The disk requests in flight, by slot.
+    outstanding: Vec<RequestCounts>,
     /// Each partition's recent load in bytes. Stored apart from the partitions, so that decaying
     /// all values does not touch each partition's memory.
     usage: Vec<u64>,
@@ -84,7 +90,7 @@ impl PartitionTable {
         let slot = u32::try_from(index).expect("few partitions");
         assert!(self.slots.insert(id, slot).is_none(), "a partition is added once");
         self.mark_changed(slot);
-        self.outstanding.resize(self.outstanding.len().max(index + 1), 0);
+        self.outstanding.resize(self.outstanding.len().max(index + 1), RequestCounts::default());
         self.usage.resize(self.outstanding.len(), 0);
         self.usage[index] = 0;
         slot
@@ -197,16 +203,31 @@ impl PartitionTable {
     }
 
     pub(super) fn request_sent(&mut self, owner: Owner) {
-        owner.slot().into_iter().for_each(|slot| self.outstanding[slot as usize] += 1);
+        if let Some(count) = self.outstanding_of(owner) {
+            *count += 1;
+        }
     }
 
-    pub(super) fn request_completed(&mut self, slot: u32) {
-        self.outstanding[slot as usize] -= 1;
+    pub(super) fn request_completed(&mut self, owner: Owner) {
+        if let Some(count) = self.outstanding_of(owner) {
+            *count -= 1;
+        }
+    }
+
+    fn outstanding_of(&mut self, owner: Owner) -> Option<&mut u32> {
+        let counts = &mut self.outstanding[owner.slot()? as usize];
+        Some(if matches!(owner, Owner::Log(_)) { &mut counts.of_log } else { &mut counts.of_jobs })
+    }
+
+    /// Whether a partition's log has requests in flight. Those of its jobs do not count.
+    pub(super) fn log_awaits_disk(&self, slot: u32) -> bool {
+        self.outstanding[slot as usize].of_log > 0
     }
 
     /// Whether a partition has uncompleted requests, including those not yet submitted.
     pub(super) fn awaits_disk(&self, slot: u32, out: &Outputs) -> bool {
-        self.outstanding[slot as usize] > 0 || out.has_request_of(slot)
+        let RequestCounts { of_log, of_jobs } = self.outstanding[slot as usize];
+        of_log + of_jobs > 0 || out.has_request_of(slot)
     }
 
     pub(super) fn replace_usage(&mut self, slot: u32, bytes: u64) -> u64 {

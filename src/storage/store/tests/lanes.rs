@@ -235,6 +235,22 @@ fn the_segment_writes_of_a_round_or_checkpoint_show_that_a_full_disk_hangs() {
 }
 
 #[test]
+fn the_reads_of_a_scrub_do_not_make_a_full_disk_look_hung() {
+    let mut it = TwoDisks::new();
+    it.stalled = Some(Owner::Log(it.slots[0]));
+    (0..400).for_each(|sequence| _ = it.produce(0, sequence));
+    it.settle();
+    it.world.disk.free.free_bytes = 0;
+    it.wait(1);
+    // The checkpoint still waits for the partition, but only its scrub has a request in flight.
+    for _ in it.held.drain(..) {
+        it.world.store.table.request_completed(Owner::Log(it.slots[0]));
+    }
+    it.world.store.table.request_sent(Owner::Scrub(it.slots[0]));
+    assert!(!it.wait(12).contains("has stalled"));
+}
+
+#[test]
 fn the_condition_of_a_queued_append_is_checked_when_it_gets_room() {
     let mut it = TwoDisks::new();
     it.hung = Some(1);

@@ -27,7 +27,7 @@ fn an_unlisted_partition_is_not_checkpointed_and_still_awaits_its_requests() {
     out.requests().clear();
     table.request_sent(Owner::Scrub(SLOT));
     assert!(table.awaits_disk(SLOT, &out), "in flight");
-    table.request_completed(SLOT);
+    table.request_completed(Owner::Scrub(SLOT));
     assert!(!table.awaits_disk(SLOT, &out));
 }
 
