@@ -446,7 +446,9 @@ impl NodeParts<'_> {
         else {
             return incarnation;
         };
-        if own.endpoints.is_empty() && own.epoch == epoch && !self.boot.is_restored() {
+        // Without an epoch there is nothing to protect, and a new id keeps the late requests of a
+        // run with a failed disk from passing for ours.
+        if own.endpoints.is_empty() && own.epoch == epoch && epoch.get() >= 0 {
             return own.incarnation;
         }
         let begun =

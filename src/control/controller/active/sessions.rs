@@ -237,7 +237,9 @@ impl ActiveController {
         let is_millstream = broker.features.contains_key(MILLSTREAM_REPLICATION);
         let is_caught_up = beat.last_applied.get() >= beat.epoch.get();
         self.renew_session(now.instant, id, connection).last_applied = beat.last_applied;
-        if !self.note_directories(beat) {
+        // A heartbeat that is behind may be from an earlier run with the same epoch, whose disk has
+        // been repaired since. Each heartbeat names all failed directories, so none is missed.
+        if is_caught_up && !self.note_directories(beat) {
             self.fence(id, "all of its log directories have failed");
         } else if beat.wants_fence {
             self.fence(id, "it has asked for that");

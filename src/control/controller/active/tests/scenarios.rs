@@ -399,6 +399,8 @@ fn a_repeated_registration_brings_a_directory_back_only_while_fenced() {
     broker.log_directories = disks.map(DirectoryState::online).into();
     bench.register(&broker).unwrap();
     assert!(bench.broker(2).has_online_directory(disks[0]));
+    bench.beat(2, |it| (it.offline_directories, it.last_applied) = (vec![disks[0]], Offset::ZERO));
+    assert!(bench.broker(2).has_online_directory(disks[0]), "a late heartbeat of the first run");
 
     assert!(!bench.beat(2, |it| it.offline_directories = vec![disks[0]]).is_fenced);
     bench.register(&broker).unwrap();
