@@ -4,7 +4,7 @@ use super::goals::{Bottleneck, Bound, Condition, Line, Pairing, Reading};
 use super::judge::{
     JudgedCondition, JudgedGoal, Outcomes, UsualRounds, Verdict, judge, paired_values, values,
 };
-use crate::figures::{SECONDS, Spread};
+use crate::figures::{BETTER_HALF, SECONDS, Spread};
 use crate::table::short;
 
 const TABLES: [(Option<Bottleneck>, &str); 3] = [
@@ -77,13 +77,21 @@ fn against_kafka(ours: &Reading, outcomes: &Outcomes) -> Option<String> {
     let badness = |value| Bound::no_worse(&ours.figure).badness(value);
     let beats = |a: f64, b: f64| badness(a) + EVEN_SHARE * b < badness(b);
     let Spread { median, least, most } = kafka.spread;
-    let verdict = match values(ours, outcomes).ok().and_then(Spread::over).zip(paired) {
-        None => "",
-        Some((ours, _)) if beats(ours.least, most) && beats(ours.most, least) => ", won",
-        Some((_, paired)) if beats(median, paired.median) => ", lost",
-        Some(_) => ", even",
+    let halves = Reading { figure: format!("{}{BETTER_HALF}", theirs.figure), ..theirs };
+    let least = values(&halves, outcomes).unwrap_or_default().into_iter().fold(least, f64::min);
+    let cell = with_outliers(median, &kafka.outliers);
+    let Some((ours, paired)) = values(ours, outcomes).ok().and_then(Spread::over).zip(paired)
+    else {
+        return Some(cell);
     };
-    Some(with_outliers(median, &kafka.outliers) + verdict)
+    if beats(ours.least, most) && beats(ours.most, least) {
+        return Some(cell + ", won");
+    }
+    let verdict = if beats(median, paired.median) { "lost" } else { "even" };
+    Some(match short(paired.median) {
+        then if then == short(ours.median) => format!("{cell}, {verdict}"),
+        then => format!("{cell}, {verdict} (ours then: {then})"),
+    })
 }
 
 /// The number of our turns that are judged, and the measured seconds of the shortest.
@@ -157,9 +165,23 @@ mod tests {
         assert_eq!(cell("ms", &[8.0, 9.0], &[10.0, 12.0]), "11.0, won");
         assert_eq!(cell("ms", &[1.0, 11.0], &[10.0, 12.0]), "11.0, even");
         assert_eq!(cell("ms", &[20.0], &[13.0, 410.0]), "13.0 (outliers: 410), lost");
-        assert_eq!(cell("ms", &[12.0, 8.0, 6.0], &[10.0]), "10.0, lost");
+        assert_eq!(cell("ms", &[12.0, 8.0, 6.0], &[10.0]), "10.0, lost (ours then: 12.0)");
         assert_eq!(cell("MB/s", &[30.0], &[60.0]), "60.0, lost");
         assert_eq!(cell("MB/s", &[70.0], &[60.0]), "60.0, won");
+    }
+
+    #[test]
+    fn a_tail_must_also_beat_the_better_half_of_kafkas_turn() {
+        let cell = |half: f64| {
+            let of = |peer: &str| Pairing { workload: "w".to_owned(), peer: peer.to_owned() };
+            let kafka = [("ms".to_owned(), 20.0), (format!("ms{BETTER_HALF}"), half)];
+            let ours = [("ms".to_owned(), 10.0)];
+            let outcomes =
+                [(of("millstream"), Ok(vec![ours.into()])), (of("kafka"), Ok(vec![kafka.into()]))];
+            let reading = Reading { of: of("millstream"), figure: "ms".to_owned() };
+            against_kafka(&reading, &outcomes.into()).unwrap()
+        };
+        assert_eq!([cell(10.0), cell(15.0)], ["20.0, even", "20.0, won"]);
     }
 
     #[test]
