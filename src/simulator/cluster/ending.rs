@@ -217,6 +217,10 @@ impl ClusterWorld<'_> {
     /// A fault that has just been repaired may still get brokers fenced. The disk that is lost next
     /// could then have the last in-sync replica.
     fn check_sessions(&self) -> Result<(), String> {
+        // The time limit of a handshake is below a real session, but above a simulated one.
+        if let Some(node) = self.network.half_open_caller() {
+            return Err(format!("node {} still waits on a dead connection", node_id(node)));
+        }
         let soon = self.now + self.layout.session_millis * MILLISECOND / 3;
         let expiring = self.layout.brokers().find(|index| {
             let node = &self.nodes[*index];

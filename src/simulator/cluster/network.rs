@@ -71,6 +71,8 @@ pub(super) struct SimSocket {
     certified: Option<&'static str>,
     /// When bytes were last sent.
     pub(super) sent_at: u64,
+    /// Whether no bytes have arrived since then.
+    awaits_bytes: bool,
     /// Sent packets, each with its earliest arrival time.
     in_flight: VecDeque<(u64, SimPacket)>,
     /// Set while the next packet's arrival is scheduled, or while that packet is blocked and awaits
@@ -152,6 +154,16 @@ impl SimNetwork {
         })
     }
 
+    /// A node that waits for a response on a connection whose other end is gone.
+    pub(super) fn half_open_caller(&self) -> Option<usize> {
+        let is_stuck = |[caller, callee]: &&[SimSocket; 2]| {
+            matches!((caller.user, callee.user), (SocketUser::Shard(..), SocketUser::Nobody))
+                && caller.awaits_bytes
+                && !caller.has_ended
+        };
+        self.sockets.as_chunks().0.iter().find(is_stuck).map(|[caller, _]| caller.host)
+    }
+
     /// Drops the bytes that the socket `from` has sent and its peer has not read yet.
     pub(super) fn drop_unread(&mut self, from: SocketId) {
         self.sockets[from].in_flight.retain(|(_, packet)| !matches!(packet, SimPacket::Bytes(_)));
@@ -180,6 +192,7 @@ impl ClusterWorld<'_> {
             user,
             certified,
             sent_at: 0,
+            awaits_bytes: false,
             in_flight: VecDeque::new(),
             is_sending: false,
             handshake: None,
@@ -213,7 +226,8 @@ impl ClusterWorld<'_> {
         if let Some(meter) = self.meter.as_mut().filter(|_| from.is_multiple_of(2)) {
             meter.count_requests(from, &self.network.sockets[from], &bytes);
         }
-        self.network.sockets[from].sent_at = self.now;
+        let socket = &mut self.network.sockets[from];
+        (socket.sent_at, socket.awaits_bytes) = (self.now, true);
         if from.is_multiple_of(2)
             && self.prng.percent(self.network.broken_calls_percent)
             && RARE_CALLS.contains(&FramedRequest::new(&bytes).api)
@@ -310,7 +324,10 @@ impl ClusterWorld<'_> {
             _ if socket.has_ended => return,
             SimPacket::Accepted => socket.handshake = Some(true),
             SimPacket::Refused => (socket.handshake, socket.has_ended) = (Some(false), true),
-            SimPacket::Bytes(bytes) => socket.received.extend_from_slice(&bytes),
+            SimPacket::Bytes(bytes) => {
+                socket.received.extend_from_slice(&bytes);
+                socket.awaits_bytes = false;
+            }
             SimPacket::Close => socket.has_ended = true,
         }
         self.notify_user(id);

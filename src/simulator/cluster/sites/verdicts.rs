@@ -190,7 +190,7 @@ impl MirrorPair<'_, '_> {
         let (copy, source) =
             leaders.ok_or_else(|| self.blame("healed", id)("lacks a leader".to_owned()))?;
         caught_up::check_leader(copy, source).map_err(self.blame("caught_up", id))?;
-        if switched::check_stable(source).is_ok() {
+        if switched::check_stable(source).is_ok() && !is_stopped_copy(self.source, at_source) {
             self.check_stable(id).map_err(self.blame("caught_up", id))?;
         }
         let [own, wanted] = [(self.target, id), (self.source, at_source)]
@@ -199,6 +199,15 @@ impl MirrorPair<'_, '_> {
         copied_offsets::check_end(own, wanted, has_fallen, facts.copy)
             .map_err(self.blame("copied_offsets", id))
     }
+}
+
+/// Such a partition gets no more markers. Its leader can look stable all the same, if it began its log
+/// after the deleted records of an open transaction.
+fn is_stopped_copy(site: &ClusterWorld<'_>, id: TopicPartition) -> bool {
+    let mirror = site.model.image().and_then(|it| TopicMirror::read(&it.topic(id.topic)?.settings));
+    mirror.is_some_and(|it| {
+        it.state == MirrorState::Copying && it.stopped.contains_key(&id.partition.get())
+    })
 }
 
 /// Reads all replicas of a target, which cannot run afterwards.
