@@ -335,7 +335,7 @@ impl Committer {
             }
             // With a state for the checkpoint, these entries stand in for the partition's carried
             // block, and may use the room that is reserved for it.
-            if group.state.is_none() || !lane.has_reserve(bytes) {
+            if group.state.is_none() || !lane.may_renew(partition) || !lane.has_reserve(bytes) {
                 return false;
             }
         }

@@ -278,6 +278,29 @@ fn checkpoints_wait_for_a_stalled_disk_instead_of_using_up_the_reserve() {
     assert_eq!(world.store.partition(slow).durable_end().offset.get(), 2);
 }
 
+/// Metadata keeps the oldest file, so checkpoints repeat without freeing one.
+#[test]
+fn a_busy_partition_leaves_the_reserve_to_those_that_need_an_old_file() {
+    let mut busy = Busy::new();
+    busy.world.store.set_metadata_generation(Some(1));
+    for number in 1..=4 {
+        let idle = busy.world.add_partition_with(number, settings());
+        assert_eq!(busy.world.append_of(9, idle, 0, &[7; 3 * KIB]), Outcome::Pending);
+        busy.world.settle();
+    }
+    let mut appended = 0;
+    for _ in 0..6000 {
+        let outcome = busy.world.append_of(9, busy.slot, appended, &[7; 20 * KIB]);
+        appended += i32::from(outcome == Outcome::Pending);
+        busy.world.store.out.want_checkpoint();
+        busy.turn();
+    }
+    assert!(busy.world.store.partition(busy.slot).durable_end().offset.get() < appended.into());
+    busy.world.store.set_metadata_generation(None);
+    (0..100).for_each(|_| busy.turn());
+    assert_eq!(busy.world.store.partition(busy.slot).durable_end().offset.get(), appended.into());
+}
+
 #[test]
 fn partitions_that_share_the_load_go_past_the_log_too() {
     let mut busy = Busy::new();
