@@ -412,7 +412,8 @@ impl CommitLane {
     }
 
     /// Whether a partition's round may use the reserve, which has room for one copy of each partition.
-    /// One that needs only the newest file would free nothing, and take the room of those that do.
+    /// A partition that needs only the newest file would free no file by that, and would take the
+    /// room of the partitions that keep the old files.
     pub(super) fn may_renew(&self, partition: &StoredPartition) -> bool {
         let recent = self.checkpoints.newest_generation.max(self.wal.oldest_generation() + 1);
         partition.needed_generation().is_none_or(|needed| needed < recent)
