@@ -36,6 +36,7 @@ impl Store {
                 }
                 JobOutput::ReleaseAppends => self.committer.release_appends(),
                 JobOutput::MoveEnded(slot) => {
+                    self.committer.move_ended();
                     self.committer.settle_lane(
                         slot,
                         self.is_stopping,

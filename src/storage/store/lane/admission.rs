@@ -126,7 +126,7 @@ impl Committer {
     }
 
     #[inline]
-    fn is_device_full(&self, lane: LaneIndex, directories: &Directories) -> bool {
+    pub(super) fn is_device_full(&self, lane: LaneIndex, directories: &Directories) -> bool {
         match lane {
             LaneIndex::FIRST => directories.are_full(),
             _ => directories.is_full(self.lanes[lane].directory()),
@@ -288,7 +288,8 @@ impl Committer {
         self.lanes[lane].admission.lack > Some(Lack::Commit)
     }
 
-    /// Whether an append without room is refused, because it would wait for a hung disk.
+    /// Whether an append without room is refused, because it would wait for a hung disk or for
+    /// a slow move.
     pub(crate) fn refuses_waiting(&mut self, partition: &StoredPartition) -> bool {
         self.lanes[partition.lane()].watch.refuses()
             || (partition.is_paused() && self.stalls.pause.is_stalled())
@@ -306,14 +307,16 @@ impl Committer {
             Owner::Wal | Owner::Lane(_) | Owner::Checkpoint | Owner::LaneCheckpoint(_) => {
                 LaneIndex::of(owner)
             }
-            Owner::Move(_) => {
-                self.stalls.pause.progressed();
-                return None;
-            }
             _ => return None,
         };
         self.lanes[lane].watch.progressed();
         Some(lane)
+    }
+
+    /// Only this counts as the progress of a pause. A move that crawls holds back as many batches
+    /// as one that stands still.
+    pub(crate) fn move_ended(&mut self) {
+        self.stalls.pause.progressed();
     }
 
     pub(crate) fn set_stall_interval(&mut self, interval: Duration) {

@@ -212,6 +212,35 @@ fn a_hung_disk_stops_no_other_and_refuses_waiting_appends_until_it_responds() {
 }
 
 #[test]
+fn the_slow_end_of_a_move_refuses_waiting_appends_though_it_advances() {
+    let mut it = TwoDisks::new();
+    it.produce(0, 0);
+    assert_eq!(it.answers(), [Ok(0)]);
+    let (slot, id) = (it.slots[0], it.world.store.partition(it.slots[0]).id);
+    it.stalled = Some(Owner::Move(slot));
+    it.world.store.want_move(id, Some(OTHER_DISK));
+    it.settle();
+    while !it.world.store.table[slot].is_paused() {
+        let request = it.held.remove(0);
+        it.world.answer(request);
+        it.settle();
+    }
+    assert_eq!(it.produce(0, 1), Outcome::NoRoom);
+    for answers in [vec![], vec![], vec![Err(AppendError::Stalled)]] {
+        let request = it.held.remove(0);
+        it.world.answer(request);
+        it.wait(1);
+        assert_eq!(it.answers(), answers);
+    }
+
+    it.stalled = None;
+    it.settle();
+    it.world.store.end_move(true, it.world.now);
+    it.produce(0, 1);
+    assert_eq!(it.answers(), [Ok(1)]);
+}
+
+#[test]
 fn the_segment_writes_of_a_round_or_checkpoint_show_that_a_full_disk_hangs() {
     for shortage in [DiskShortage::Bytes, DiskShortage::Nothing] {
         let mut it = TwoDisks::new();
