@@ -280,8 +280,8 @@ impl Store {
     }
 
     fn continue_rounds(&mut self, now: Now) {
-        let Self { config, table, out, .. } = self;
-        self.committer.continue_rounds(now.instant, self.is_stopping, config, table, out);
+        let Self { committer, config, directories, table, out, .. } = self;
+        committer.continue_rounds(now.instant, self.is_stopping, config, directories, table, out);
         // A busy partition is without deferred batches only just after its round.
         self.continue_checkpoint(now);
     }

@@ -411,14 +411,6 @@ impl CommitLane {
         self.checkpoints.in_vain = false;
     }
 
-    /// Whether a partition's round may use the reserve, which has room for one copy of each partition.
-    /// A partition that needs only the newest file would free no file by that, and would take the
-    /// room of the partitions that keep the old files.
-    pub(super) fn may_renew(&self, partition: &StoredPartition) -> bool {
-        let recent = self.checkpoints.newest_generation.max(self.wal.oldest_generation() + 1);
-        partition.needed_generation().is_none_or(|needed| needed < recent)
-    }
-
     /// Whether `bytes` fit if they may use the reserve.
     pub(super) fn has_reserve(&mut self, bytes: usize) -> bool {
         self.wal.has_room(bytes, Urgency::MakesRoom)

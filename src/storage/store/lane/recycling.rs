@@ -9,7 +9,7 @@ use crate::planted::{Bug, planted};
 use crate::store::StoreEvent;
 use crate::store::directories::Directories;
 use crate::store::output::Outputs;
-use crate::store::table::PartitionTable;
+use crate::store::table::{PartitionTable, StoredPartition};
 use crate::wal::LaneClaim;
 
 impl Committer {
@@ -24,17 +24,33 @@ impl Committer {
         // So a block that this checkpoint has already copied is not copied again.
         let is_old = |needed: &u64| *needed < checkpoints.newest_generation.max(1);
         let Some(needed) = partition.needed_generation().filter(is_old) else { return };
-        // Copying helps only if the oldest write-ahead log file can then be recycled. It cannot
-        // while recovery needs previous runs' logs, or metadata or a transfer needs that file.
-        let metadata = lane.checkpointer.metadata_generation;
-        let mut kept = metadata.into_iter().chain(self.handovers.kept_generation(partition.lane()));
-        let frees = lane.checkpointer.is_drained() && kept.all(|it| it > wal.oldest_generation());
-        let old = needed == 0 || (frees && wal.wants_files());
+        let old = needed == 0 || (self.copies_free_a_file(partition.lane()) && wal.wants_files());
         if old && self.deferred.has(slot) {
             self.deferred.want_state(slot);
         } else if old && partition.is_recorded() && partition.log.is_clean() {
             self.lanes[partition.lane()].carry(slot, &mut table[slot], false);
         }
+    }
+
+    /// Whether the log's oldest file can be recycled once no partition needs it. It cannot while
+    /// recovery needs previous runs' logs, or metadata or a transfer needs that file.
+    fn copies_free_a_file(&self, index: LaneIndex) -> bool {
+        let lane = &self.lanes[index];
+        let metadata = lane.checkpointer.metadata_generation;
+        let mut kept = metadata.into_iter().chain(self.handovers.kept_generation(index));
+        lane.checkpointer.is_drained() && kept.all(|it| it > lane.wal().oldest_generation())
+    }
+
+    /// Whether a partition's round may use the reserve, which has room for one copy of each
+    /// partition. Copies that free no file would repeat at each checkpoint, and would take the room
+    /// of the partitions that keep the oldest file.
+    pub(super) fn may_renew(&self, partition: &StoredPartition) -> bool {
+        let lane = &self.lanes[partition.lane()];
+        partition.needed_generation().is_none_or(|needed| {
+            needed <= lane.wal().oldest_generation()
+                || (needed < lane.checkpoints().newest_generation
+                    && self.copies_free_a_file(partition.lane()))
+        })
     }
 
     /// The oldest generation of a log that recovery needs in addition to the captured records.

@@ -128,15 +128,18 @@ impl Committer {
         now: Instant,
         is_stopping: bool,
         config: &StoreConfig,
+        directories: &Directories,
         table: &mut PartitionTable,
         out: &mut Outputs,
     ) {
         for queue in 0..self.deferred.queues.len() {
+            let is_draining =
+                is_stopping || self.is_device_full(self.deferred.queues[queue].lane, directories);
             self.deferred.queues[queue].due = None;
-            self.advance_rounds(queue, now, table, out);
+            self.advance_rounds(queue, is_draining, now, table, out);
             if self.is_due(queue, now, is_stopping, config) {
                 self.begin_round(queue, now, config, table, out);
-                self.advance_rounds(queue, now, table, out);
+                self.advance_rounds(queue, is_draining, now, table, out);
             }
         }
     }
@@ -238,9 +241,11 @@ impl Committer {
         queue.syncing.push(SyncRound { slots, done: 0, is_written: false, begun: now });
     }
 
+    /// `is_draining` means that new appends are refused, so that only a few rounds can follow.
     fn advance_rounds(
         &mut self,
         queue: usize,
+        is_draining: bool,
         now: Instant,
         table: &mut PartitionTable,
         out: &mut Outputs,
@@ -250,7 +255,9 @@ impl Committer {
             let mut rounds = std::mem::take(&mut self.deferred.queues[queue].syncing);
             rounds.retain_mut(|round| {
                 if self.advance_syncs(round, now, table, out) {
-                    round.slots.retain(|slot| !self.end_sync(*slot, &mut again, table, out));
+                    round
+                        .slots
+                        .retain(|slot| !self.end_sync(*slot, is_draining, &mut again, table, out));
                     round.done = round.slots.len();
                 }
                 !round.slots.is_empty()
@@ -307,10 +314,12 @@ impl Committer {
     fn end_sync(
         &mut self,
         slot: u32,
+        is_draining: bool,
         again: &mut Vec<u32>,
         table: &mut PartitionTable,
         out: &mut Outputs,
     ) -> bool {
+        let may_renew = is_draining || self.may_renew(&table[slot]);
         let (partition, it) =
             (&table[slot], self.deferred.partitions.get_mut(&slot).expect("syncs"));
         let group = it.group.as_mut().expect("it syncs");
@@ -335,7 +344,7 @@ impl Committer {
             }
             // With a state for the checkpoint, these entries stand in for the partition's carried
             // block, and may use the room that is reserved for it.
-            if group.state.is_none() || !lane.may_renew(partition) || !lane.has_reserve(bytes) {
+            if group.state.is_none() || !may_renew || !lane.has_reserve(bytes) {
                 return false;
             }
         }

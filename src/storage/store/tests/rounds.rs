@@ -53,6 +53,11 @@ impl Busy {
         }
     }
 
+    fn are_durable(&self, appended: &[(u32, i32)]) -> bool {
+        let end = |slot| self.world.store.partition(slot).durable_end().offset.get();
+        appended.iter().all(|(slot, records)| end(*slot) == i64::from(*records))
+    }
+
     /// Drains all disk requests and asserts that all `appended` records are durable.
     fn end(mut self, appended: i64) -> World {
         while !self.asked.is_empty() {
@@ -278,27 +283,57 @@ fn checkpoints_wait_for_a_stalled_disk_instead_of_using_up_the_reserve() {
     assert_eq!(world.store.partition(slow).durable_end().offset.get(), 2);
 }
 
-/// Metadata keeps the oldest file, so checkpoints repeat without freeing one.
-#[test]
-fn a_busy_partition_leaves_the_reserve_to_those_that_need_an_old_file() {
-    let mut busy = Busy::new();
+/// Metadata keeps the oldest file, so checkpoints repeat without freeing one. Returns the busy
+/// partitions with their appended records, once some of those wait for room in the log.
+fn fill_kept_log(busy: &mut Busy, partitions: i32) -> Vec<(u32, i32)> {
     busy.world.store.set_metadata_generation(Some(1));
     for number in 1..=4 {
         let idle = busy.world.add_partition_with(number, settings());
         assert_eq!(busy.world.append_of(9, idle, 0, &[7; 3 * KIB]), Outcome::Pending);
         busy.world.settle();
     }
-    let mut appended = 0;
-    for _ in 0..6000 {
-        let outcome = busy.world.append_of(9, busy.slot, appended, &[7; 20 * KIB]);
-        appended += i32::from(outcome == Outcome::Pending);
-        busy.world.store.out.want_checkpoint();
-        busy.turn();
+    let mut loaded: Vec<_> =
+        (0..partitions).map(|it| (busy.world.add_partition_with(5 + it, settings()), 0)).collect();
+    for _ in 0..6000 / partitions {
+        for (slot, appended) in &mut loaded {
+            let outcome = busy.world.append_of(9, *slot, *appended, &[7; 20 * KIB]);
+            *appended += i32::from(outcome == Outcome::Pending);
+            busy.world.store.out.want_checkpoint();
+            busy.turn();
+        }
     }
-    assert!(busy.world.store.partition(busy.slot).durable_end().offset.get() < appended.into());
-    busy.world.store.set_metadata_generation(None);
-    (0..100).for_each(|_| busy.turn());
-    assert_eq!(busy.world.store.partition(busy.slot).durable_end().offset.get(), appended.into());
+    assert!(!busy.are_durable(&loaded));
+    loaded
+}
+
+#[test]
+fn busy_partitions_leave_the_reserve_to_those_that_need_an_old_file() {
+    for partitions in [1, 10, 20, 40] {
+        let mut busy = Busy::new();
+        let loaded = fill_kept_log(&mut busy, partitions);
+        busy.world.store.set_metadata_generation(None);
+        (0..300).for_each(|_| busy.turn());
+        assert!(busy.are_durable(&loaded), "{partitions} partitions");
+    }
+}
+
+#[test]
+fn a_stop_or_a_full_disk_ends_the_rounds_of_a_log_that_can_free_no_file() {
+    for stops in [true, false] {
+        let mut busy = Busy::new();
+        let loaded = fill_kept_log(&mut busy, 1);
+        match stops {
+            true => busy.world.store.stop(busy.world.now),
+            false => busy.world.disk.free.free_bytes = 0,
+        }
+        for _ in 0..300 {
+            busy.world.now.instant = busy.world.now.instant.after(Duration::from_millis(100));
+            busy.turn();
+        }
+        assert!(busy.are_durable(&loaded), "stops: {stops}");
+        let events = busy.world.store.events();
+        assert_eq!(events.iter().any(|it| matches!(it, StoreEvent::Stopped)), stops);
+    }
 }
 
 #[test]

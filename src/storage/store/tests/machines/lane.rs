@@ -70,7 +70,14 @@ fn a_deferred_append_is_durable_after_its_segment_and_a_later_commit() {
     assert_eq!(commit(&mut it, &mut committer), Some(1));
     append(&mut it, &mut committer, true);
     for durable in [None, None, Some(2)] {
-        committer.continue_rounds(it.now.instant, false, &it.config, &mut it.table, &mut it.out);
+        committer.continue_rounds(
+            it.now.instant,
+            false,
+            &it.config,
+            &it.directories,
+            &mut it.table,
+            &mut it.out,
+        );
         assert_eq!(commit(&mut it, &mut committer), durable);
     }
 }
