@@ -325,7 +325,7 @@ impl ClusterWorld<'_> {
     fn elected_last_leader(&mut self, id: TopicPartition, state: &PartitionState, node: NodeId) {
         let leader = node_index(node).expect("a leader was elected");
         let Some(synced) = self.seen.crashes.kept_in_crash(leader, id) else { return };
-        let committed = self.seen.committed.end(id);
+        let committed = self.seen.replicated(id);
         if self.holding(id) == Holding::Disk || synced >= committed {
             return;
         }

@@ -190,7 +190,9 @@ impl MirrorPair<'_, '_> {
         let (copy, source) =
             leaders.ok_or_else(|| self.blame("healed", id)("lacks a leader".to_owned()))?;
         caught_up::check_leader(copy, source).map_err(self.blame("caught_up", id))?;
-        if switched::check_stable(source).is_ok() && !is_stopped_copy(self.source, at_source) {
+        let awaits_lost_marker = is_stopped_copy(self.source, at_source)
+            && copy.last_stable().offset < source.log.start_offset();
+        if switched::check_stable(source).is_ok() && !awaits_lost_marker {
             self.check_stable(id).map_err(self.blame("caught_up", id))?;
         }
         let [own, wanted] = [(self.target, id), (self.source, at_source)]
