@@ -28,6 +28,8 @@ pub(super) struct StallWatch {
     /// Set once an append was refused in this stall. Later ones then need not look for room.
     is_refusing: bool,
     is_reported: bool,
+    /// Set if long silences earn no more time.
+    has_fixed_limit: bool,
 }
 
 impl StallWatch {
@@ -48,7 +50,9 @@ impl StallWatch {
     }
 
     pub(super) fn progressed(&mut self) {
-        if (self.latency.0..=SILENT_CHECKS_MAX).contains(&self.silent_checks) {
+        if !self.has_fixed_limit
+            && (self.latency.0..=SILENT_CHECKS_MAX).contains(&self.silent_checks)
+        {
             self.latency = (self.silent_checks, RECENT_CHECKS);
         }
         (self.silent_checks, self.is_refusing) = (0, false);
@@ -77,7 +81,9 @@ pub(super) struct StallChecks {
 
 impl Default for StallChecks {
     fn default() -> Self {
-        Self { interval: CHECK_INTERVAL, next: Instant::new(0), pause: StallWatch::default() }
+        // All moves from a slow disk are slow, and each would hold back its batches for longer.
+        let pause = StallWatch { has_fixed_limit: true, ..StallWatch::default() };
+        Self { interval: CHECK_INTERVAL, next: Instant::new(0), pause }
     }
 }
 

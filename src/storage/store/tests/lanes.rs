@@ -78,6 +78,11 @@ impl TwoDisks {
         self.world.store.events().drain(..).filter_map(answer).collect()
     }
 
+    fn answer_one(&mut self) {
+        self.world.answer(self.held.remove(0));
+        self.settle();
+    }
+
     /// Answers the held requests with an error.
     fn fail(&mut self, error: DiskError) {
         for request in std::mem::take(&mut self.held) {
@@ -212,32 +217,32 @@ fn a_hung_disk_stops_no_other_and_refuses_waiting_appends_until_it_responds() {
 }
 
 #[test]
-fn the_slow_end_of_a_move_refuses_waiting_appends_though_it_advances() {
+fn each_slow_end_of_a_move_refuses_waiting_appends_though_it_advances() {
     let mut it = TwoDisks::new();
     it.produce(0, 0);
     assert_eq!(it.answers(), [Ok(0)]);
     let (slot, id) = (it.slots[0], it.world.store.partition(it.slots[0]).id);
-    it.stalled = Some(Owner::Move(slot));
-    it.world.store.want_move(id, Some(OTHER_DISK));
-    it.settle();
-    while !it.world.store.table[slot].is_paused() {
-        let request = it.held.remove(0);
-        it.world.answer(request);
+    let first_disk = it.world.store.partition(slot).log.log_directory().id;
+    for (sequence, target) in [(1, OTHER_DISK), (2, first_disk)] {
+        it.stalled = Some(Owner::Move(slot));
+        it.world.store.want_move(id, Some(target));
         it.settle();
-    }
-    assert_eq!(it.produce(0, 1), Outcome::NoRoom);
-    for answers in [vec![], vec![], vec![Err(AppendError::Stalled)]] {
-        let request = it.held.remove(0);
-        it.world.answer(request);
-        it.wait(1);
-        assert_eq!(it.answers(), answers);
-    }
+        while !it.world.store.table[slot].is_paused() {
+            it.answer_one();
+        }
+        assert_eq!(it.produce(0, sequence), Outcome::NoRoom);
+        for answers in [vec![], vec![], vec![Err(AppendError::Stalled)]] {
+            it.answer_one();
+            it.wait(1);
+            assert_eq!(it.answers(), answers, "move {sequence}");
+        }
 
-    it.stalled = None;
-    it.settle();
-    it.world.store.end_move(true, it.world.now);
-    it.produce(0, 1);
-    assert_eq!(it.answers(), [Ok(1)]);
+        it.stalled = None;
+        it.settle();
+        it.world.store.end_move(true, it.world.now);
+        it.produce(0, sequence);
+        assert_eq!(it.answers(), [Ok(sequence.into())]);
+    }
 }
 
 #[test]
