@@ -318,6 +318,17 @@ impl Wal {
         can_carry
     }
 
+    /// Whether the partial last blocks of all segments can be copied now.
+    pub fn can_carry_all(&self) -> bool {
+        self.files.can_carry_after(0)
+    }
+
+    /// Makes a file beyond the size limit if even the reserve is full. Returns whether that is so,
+    /// and a file is being made.
+    pub fn grow_if_exhausted(&mut self, queue: &mut DiskQueue<'_>) -> bool {
+        self.files.grow_if_exhausted(self.wanted_bytes.max(self.commit_bytes(0)), queue)
+    }
+
     /// Whether the queue of staged commits is full. A client's append that does not fit in the last
     /// staged commit must then wait until the commit in flight completes.
     pub fn awaits_commit(&self) -> bool {

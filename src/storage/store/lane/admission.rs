@@ -126,7 +126,7 @@ impl Committer {
     }
 
     #[inline]
-    pub(super) fn is_device_full(&self, lane: LaneIndex, directories: &Directories) -> bool {
+    fn is_device_full(&self, lane: LaneIndex, directories: &Directories) -> bool {
         match lane {
             LaneIndex::FIRST => directories.are_full(),
             _ => directories.is_full(self.lanes[lane].directory()),

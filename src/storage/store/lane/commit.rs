@@ -71,10 +71,13 @@ pub(crate) struct CommitLane {
 /// The checkpoint state of one write-ahead log.
 #[derive(Debug, Default)]
 pub(super) struct LaneCheckpoints {
-    /// The log's written bytes, newest generation and free bytes when the last checkpoint began.
+    /// The log's written bytes and free bytes when the last checkpoint began.
     pub(super) written_bytes: u64,
-    pub(super) newest_generation: u64,
     free_bytes: u64,
+    /// Partial blocks are copied out of the files before this generation, and never into them. It
+    /// rises only with a whole reserve, or once those files are freed. No partition can therefore use
+    /// the reserve twice, and take the room of one that keeps the oldest file.
+    pub(super) first_recent_generation: u64,
     /// The current checkpoint relies on the entries up to this one.
     pub(super) awaited: Lsn,
     /// The generation with which replay starts by the checkpoint that is being written.
@@ -447,7 +450,11 @@ impl CommitLane {
 
     pub(super) fn checkpoint_begun(&mut self) {
         self.checkpoints.written_bytes = self.wal.written().1;
-        self.checkpoints.newest_generation = self.wal.newest_generation();
+        if self.wal.can_carry_all()
+            || self.checkpoints.first_recent_generation <= self.wal.oldest_generation()
+        {
+            self.checkpoints.first_recent_generation = self.wal.newest_generation();
+        }
         self.checkpoints.free_bytes = self.wal.free_bytes();
     }
 
@@ -469,6 +476,11 @@ impl CommitLane {
         let another_helps = (freed && wal.free_bytes() > checkpoints.free_bytes) || has_changes;
         checkpoints.in_vain = may_give_up && wal.is_starved() && !another_helps;
         another_helps && wal.wants_files()
+    }
+
+    /// Returns whether a file is being made for a log that has no room left for any entry.
+    pub(super) fn grow_if_exhausted(&mut self, queue: &mut DiskQueue<'_>) -> bool {
+        self.wal.grow_if_exhausted(queue)
     }
 }
 

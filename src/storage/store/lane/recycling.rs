@@ -20,9 +20,7 @@ impl Committer {
         let partition = &table[slot];
         let lane = &self.lanes[partition.lane()];
         let (wal, checkpoints) = (lane.wal(), lane.checkpoints());
-        // A file counts as old if it precedes the one that was newest when this checkpoint began.
-        // So a block that this checkpoint has already copied is not copied again.
-        let is_old = |needed: &u64| *needed < checkpoints.newest_generation.max(1);
+        let is_old = |needed: &u64| *needed < checkpoints.first_recent_generation.max(1);
         let Some(needed) = partition.needed_generation().filter(is_old) else { return };
         let old = needed == 0 || (self.copies_free_a_file(partition.lane()) && wal.wants_files());
         if old && self.deferred.has(slot) {
@@ -48,7 +46,7 @@ impl Committer {
         let lane = &self.lanes[partition.lane()];
         partition.needed_generation().is_none_or(|needed| {
             needed <= lane.wal().oldest_generation()
-                || (needed < lane.checkpoints().newest_generation
+                || (needed < lane.checkpoints().first_recent_generation
                     && self.copies_free_a_file(partition.lane()))
         })
     }
@@ -130,7 +128,12 @@ impl Committer {
         // Do not give up on freeing room while partitions wait for rounds: once those capture
         // their state, a later checkpoint can recycle the files that they still need.
         let may_give_up = waits && !self.has_deferred_in(index, table);
-        if self.lanes[index].recycle(has_changes, may_give_up) && waits {
+        let another_helps = self.lanes[index].recycle(has_changes, may_give_up);
+        // Entries on a full disk may have used up the reserve. Without room for the copies, no
+        // checkpoint would ever free a file.
+        let grows = self.copies_free_a_file(index)
+            && self.lanes[index].grow_if_exhausted(&mut index.queue(out));
+        if (another_helps || grows) && waits {
             self.want_checkpoint(index, out);
         }
     }

@@ -134,7 +134,7 @@ impl Committer {
     ) {
         for queue in 0..self.deferred.queues.len() {
             let is_draining =
-                is_stopping || self.is_device_full(self.deferred.queues[queue].lane, directories);
+                is_stopping || directories.is_full(self.deferred.queues[queue].directory);
             self.deferred.queues[queue].due = None;
             self.advance_rounds(queue, is_draining, now, table, out);
             if self.is_due(queue, now, is_stopping, config) {

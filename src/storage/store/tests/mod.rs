@@ -50,6 +50,8 @@ struct World {
     refuses_commits: bool,
     /// The second log directory is on a device of its own.
     has_two_devices: bool,
+    /// The free space of the second device, if it differs from the first's.
+    other_free_bytes: Option<u64>,
 }
 
 impl World {
@@ -113,6 +115,7 @@ impl World {
             refused: Vec::new(),
             refuses_commits: false,
             has_two_devices: false,
+            other_free_bytes: None,
         }
     }
 
@@ -146,7 +149,12 @@ impl World {
             Owner::Space(1)
                 if self.has_two_devices && matches!(request.op, DiskOp::FreeSpace { .. }) =>
             {
-                Ok(crate::io::DiskDone::Free(FreeSpace { directory: (1, 0), ..self.disk.free }))
+                let free_bytes = self.other_free_bytes.unwrap_or(self.disk.free.free_bytes);
+                Ok(crate::io::DiskDone::Free(FreeSpace {
+                    directory: (1, 0),
+                    free_bytes,
+                    ..self.disk.free
+                }))
             }
             _ => self.disk.answer(request.op),
         };

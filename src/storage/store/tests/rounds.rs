@@ -9,6 +9,8 @@ struct Busy {
     asked: Vec<DiskRequest>,
     /// The partition whose disk requests never complete.
     stalled: Option<u32>,
+    /// The partition whose writes find the disk full.
+    starved: Option<u32>,
 }
 
 impl Busy {
@@ -22,7 +24,7 @@ impl Busy {
         // Of six 1 KiB batches per turn, one then waits for a round. That batch alone is
         // below this threshold, so it does not get a segment sync.
         world.store.config.sync_bytes = 1200;
-        Self { world, slot, asked: Vec::new(), stalled: None }
+        Self { world, slot, asked: Vec::new(), stalled: None, starved: None }
     }
 
     /// Completes the disk requests of the previous event loop turn, then runs the next turn.
@@ -32,7 +34,15 @@ impl Busy {
         let (waits, answered): (Vec<_>, Vec<_>) =
             asked.partition(|request| Some(request.owner) == stalled);
         self.asked = waits;
-        answered.into_iter().for_each(|request| self.world.answer(request));
+        for request in answered {
+            match self.starved.map(Owner::Log).filter(|it| it.encode() == request.owner) {
+                Some(owner) if matches!(request.op, DiskOp::Write { .. }) => {
+                    let World { store, now, .. } = &mut self.world;
+                    store.completed(owner, request.token, Err(DiskError::Full), *now).unwrap();
+                }
+                _ => self.world.answer(request),
+            }
+        }
         let World { store, now, .. } = &mut self.world;
         store.tick(*now);
         store.end_turn(*now);
@@ -51,6 +61,29 @@ impl Busy {
                 self.world.store.committer.checkpointer()
             );
         }
+    }
+
+    fn wait(&mut self, seconds: u32) {
+        for _ in 0..10 * seconds {
+            self.world.now.instant = self.world.now.instant.after(Duration::from_millis(100));
+            self.turn();
+        }
+    }
+
+    /// Offers each partition batches in turn, with a checkpoint after each. Counts the
+    /// appended records.
+    fn load(&mut self, partitions: &mut [(u32, i32)], batches: usize, value: &[u8]) {
+        for batch in 0..batches {
+            let (slot, appended) = &mut partitions[batch % partitions.len()];
+            let outcome = self.world.append_of(9, *slot, *appended, value);
+            *appended += i32::from(outcome == Outcome::Pending);
+            self.world.store.out.want_checkpoint();
+            self.turn();
+        }
+    }
+
+    fn add_partitions(&mut self, numbers: core::ops::Range<i32>) -> Vec<(u32, i32)> {
+        numbers.map(|it| (self.world.add_partition_with(5 + it, settings()), 0)).collect()
     }
 
     fn are_durable(&self, appended: &[(u32, i32)]) -> bool {
@@ -95,7 +128,7 @@ fn with_two_disks() -> Busy {
     world.settle();
     world.store.recovered(&[]);
     world.store.config.sync_bytes = 16 * KIB;
-    Busy { world, slot: 0, asked: Vec::new(), stalled: None }
+    Busy { world, slot: 0, asked: Vec::new(), stalled: None, starved: None }
 }
 
 /// Each partition gets one batch at a time, as from producers with one request in flight.
@@ -286,22 +319,15 @@ fn checkpoints_wait_for_a_stalled_disk_instead_of_using_up_the_reserve() {
 /// Metadata keeps the oldest file, so checkpoints repeat without freeing one. Returns the busy
 /// partitions with their appended records, once some of those wait for room in the log.
 fn fill_kept_log(busy: &mut Busy, partitions: i32) -> Vec<(u32, i32)> {
+    busy.world.store.config.sync_bytes = 1200;
     busy.world.store.set_metadata_generation(Some(1));
     for number in 1..=4 {
         let idle = busy.world.add_partition_with(number, settings());
         assert_eq!(busy.world.append_of(9, idle, 0, &[7; 3 * KIB]), Outcome::Pending);
         busy.world.settle();
     }
-    let mut loaded: Vec<_> =
-        (0..partitions).map(|it| (busy.world.add_partition_with(5 + it, settings()), 0)).collect();
-    for _ in 0..6000 / partitions {
-        for (slot, appended) in &mut loaded {
-            let outcome = busy.world.append_of(9, *slot, *appended, &[7; 20 * KIB]);
-            *appended += i32::from(outcome == Outcome::Pending);
-            busy.world.store.out.want_checkpoint();
-            busy.turn();
-        }
-    }
+    let mut loaded = busy.add_partitions(0..partitions);
+    busy.load(&mut loaded, 6000, &[7; 20 * KIB]);
     assert!(!busy.are_durable(&loaded));
     loaded
 }
@@ -318,22 +344,70 @@ fn busy_partitions_leave_the_reserve_to_those_that_need_an_old_file() {
 }
 
 #[test]
-fn a_stop_or_a_full_disk_ends_the_rounds_of_a_log_that_can_free_no_file() {
-    for stops in [true, false] {
-        let mut busy = Busy::new();
+fn a_stop_ends_the_rounds_of_a_log_that_can_free_no_file() {
+    let mut busy = Busy::new();
+    let loaded = fill_kept_log(&mut busy, 1);
+    busy.world.store.stop(busy.world.now);
+    busy.wait(30);
+    assert!(busy.are_durable(&loaded));
+    assert!(busy.world.store.events().iter().any(|it| matches!(it, StoreEvent::Stopped)));
+}
+
+#[test]
+fn a_full_disk_ends_the_rounds_of_a_log_that_can_free_no_file() {
+    for mut busy in [Busy::new(), with_two_disks()] {
         let loaded = fill_kept_log(&mut busy, 1);
-        match stops {
-            true => busy.world.store.stop(busy.world.now),
-            false => busy.world.disk.free.free_bytes = 0,
-        }
-        for _ in 0..300 {
-            busy.world.now.instant = busy.world.now.instant.after(Duration::from_millis(100));
-            busy.turn();
-        }
-        assert!(busy.are_durable(&loaded), "stops: {stops}");
-        let events = busy.world.store.events();
-        assert_eq!(events.iter().any(|it| matches!(it, StoreEvent::Stopped)), stops);
+        busy.world.other_free_bytes = Some(TOTAL_BYTES);
+        busy.world.disk.free.free_bytes = 0;
+        busy.wait(30);
+        assert!(busy.are_durable(&loaded));
     }
+}
+
+#[test]
+fn a_log_grows_if_a_disk_that_was_often_full_has_used_up_the_reserve() {
+    let mut busy = Busy::new();
+    let mut loaded = fill_kept_log(&mut busy, 10);
+    for _ in 0..20 {
+        for free_bytes in [0, TOTAL_BYTES] {
+            busy.world.disk.free.free_bytes = free_bytes;
+            busy.wait(5);
+        }
+        busy.load(&mut loaded, 20, &[7; 20 * KIB]);
+    }
+    let bytes = busy.world.store.wal().total_bytes();
+    busy.world.store.set_metadata_generation(None);
+    busy.wait(30);
+    assert!(busy.are_durable(&loaded));
+    assert!(busy.world.store.wal().total_bytes() <= bytes + WAL_BYTES_MAX / 4);
+}
+
+#[test]
+fn busy_partitions_leave_the_reserve_to_one_that_waits_for_disk_space() {
+    let mut busy = with_two_disks();
+    busy.world.store.set_metadata_generation(Some(1));
+    let starved = busy.world.add_partition_in(OTHER_DISK, 0, settings());
+    assert_eq!(busy.world.append_of(9, starved, 0, b"first"), Outcome::Pending);
+    busy.world.settle();
+    let mut loaded = busy.add_partitions(1..41);
+    for (slot, appended) in &mut loaded {
+        assert_eq!(busy.world.append_of(9, *slot, 0, &[7; 3 * KIB]), Outcome::Pending);
+        *appended += 1;
+        busy.world.settle();
+    }
+    loaded.extend(fill_kept_log(&mut busy, 1));
+    busy.starved = Some(starved);
+    assert_eq!(busy.world.append_of(9, starved, 1, &[7; 20 * KIB]), Outcome::Pending);
+    (0..10).for_each(|_| busy.turn());
+    busy.world.store.set_metadata_generation(None);
+    busy.load(&mut loaded, 2000, &[7; 1300]);
+    assert!(!busy.are_durable(&[(starved, 2)]));
+    loaded.push((starved, 2));
+    let bytes = busy.world.store.wal().total_bytes();
+    busy.starved = None;
+    busy.wait(30);
+    assert!(busy.are_durable(&loaded));
+    assert_eq!(busy.world.store.wal().total_bytes(), bytes);
 }
 
 #[test]

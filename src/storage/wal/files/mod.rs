@@ -417,6 +417,11 @@ impl Files {
     }
 
     pub(super) fn prepare_more(&mut self, wanted: u64, queue: &mut DiskQueue<'_>) {
+        self.prepare_file(wanted, self.live.len() > 1, queue);
+    }
+
+    /// `can_recycle` means that a checkpoint will free a file.
+    fn prepare_file(&mut self, wanted: u64, can_recycle: bool, queue: &mut DiskQueue<'_>) {
         if self.preparing.is_some() || self.starved || self.removing {
             return;
         }
@@ -443,9 +448,9 @@ impl Files {
             let step = if full { self.limits.file_bytes_max } else { self.zeros.len() as u64 };
             bytes = needed.next_multiple_of(step).max(bytes);
         }
-        // At the size limit, wait for a checkpoint to free a file. The newest file is never freed,
-        // so if it is the only one in use, exceed the limit (up to twofold) instead.
-        let may_wait = self.live.len() > 1 || self.total_bytes() > 2 * self.bytes_max();
+        // At the size limit, wait for a checkpoint to free a file. If none can, as when only the
+        // newest file is in use, exceed the limit (up to twofold) instead.
+        let may_wait = can_recycle || self.total_bytes() > 2 * self.bytes_max();
         if full && count > FREE_FILES_WANTED && !too_small && may_wait {
             return;
         }

@@ -1,6 +1,6 @@
 //! Changes the size limit of a log that is in use.
 
-use super::{FREE_FILES_WANTED, Files, Token, TokenKind};
+use super::{FREE_FILES_WANTED, Files, Token, TokenKind, Urgency};
 use crate::io::{BLOCK_BYTES, DiskOp, DiskQueue};
 use crate::planted::{Bug, planted};
 
@@ -27,6 +27,19 @@ impl Files {
         }
         self.is_oversized = self.limits.bytes_max > target && self.live.len() > 1;
         self.limits.bytes_max
+    }
+
+    /// Exceeds the size limit by one file if no commit of `wanted` bytes fits, even in the reserve.
+    pub(in crate::wal) fn grow_if_exhausted(
+        &mut self,
+        wanted: u64,
+        queue: &mut DiskQueue<'_>,
+    ) -> bool {
+        if self.has_place(wanted, Urgency::MakesRoom) {
+            return false;
+        }
+        self.prepare_file(wanted, false, queue);
+        self.preparing.is_some()
     }
 
     /// Whether the free files can take the partial blocks of two checkpoints without a file of
