@@ -239,6 +239,8 @@ impl<'a> MirroredRun<'a> {
             self.sites[0].report.note(target.report.trace);
             self.sites[0].report.mirrors = target.model.site.counts;
         }
+        // The targets may have used up the origin's time, and its clients have kept writing.
+        self.sites[0].expected = Some((Expectation::End, self.now + healed::WITHIN_NANOS));
         self.at(0, ClusterWorld::run).map_err(at_site(0))
     }
 }
