@@ -127,6 +127,12 @@ impl Gaps {
         }
     }
 
+    /// Whether the producer has a gap. If it were forgotten now, its next batch would be accepted
+    /// with any sequence, and would overtake the refused one.
+    pub(super) fn has(&self, id: ProducerId) -> bool {
+        self.by_producer.contains_key(&id)
+    }
+
     /// Drops old gaps. A gap is kept for a while after its deadline, or the producer's next retry
     /// would open a new gap and restart the wait.
     pub(super) fn expire(&mut self, now: Instant) {
@@ -137,7 +143,7 @@ impl Gaps {
 #[cfg(test)]
 mod tests {
     use super::super::tests::{at, header};
-    use super::super::{LeaderTerms, Producers, SequenceCheck};
+    use super::super::{LeaderTerms, PRODUCERS_MAX, Producers, SequenceCheck};
     use super::*;
     use crate::types::Offset;
 
@@ -173,6 +179,30 @@ mod tests {
         let mut producers = known();
         producers.refused(&header(0, 10, 10, 0), at(1));
         assert!(may_close(&mut producers, 0, 20, 30) && !may_close(&mut producers, 0, 20, 31));
+    }
+
+    #[test]
+    fn a_producer_does_not_expire_while_its_refused_batch_is_awaited() {
+        let mut producers = known();
+        producers.refused(&header(0, 10, 10, 0), at(100));
+        for (seconds, later_batch) in
+            [(101, SequenceCheck::OutOfOrder), (161, SequenceCheck::Append)]
+        {
+            producers.expire(at(seconds), Duration::from_secs(100));
+            assert_eq!(producers.check(&header(0, 20, 10, 0)), later_batch, "at {seconds} s");
+        }
+    }
+
+    #[test]
+    fn a_producer_whose_refused_batch_is_awaited_is_evicted_last() {
+        let mut producers = known();
+        producers.refused(&header(0, 10, 10, 0), at(1));
+        for id in 0..2 * PRODUCERS_MAX as i64 {
+            let other =
+                BatchHeader { producer_id: ProducerId::new(10 + id), ..header(0, 0, 1, id) };
+            producers.appended(&other, &[], at(2));
+        }
+        assert!(may_close(&mut producers, 0, 20, 3));
     }
 
     #[test]

@@ -356,10 +356,10 @@ impl Producers {
     /// Evicting many at once makes this scan of all producers rare.
     fn forget_some(&mut self) {
         let idle = self.entries.iter().filter(|(_, entry)| entry.may_be_forgotten());
-        let mut seen: Vec<_> = idle.map(|(id, entry)| (entry.seen, *id)).collect();
+        let mut seen: Vec<_> = idle.map(|(id, it)| (self.gaps.has(*id), it.seen, *id)).collect();
         let forgotten = seen.len() / 8;
         seen.select_nth_unstable(forgotten);
-        for (_, id) in &seen[..forgotten] {
+        for (.., id) in &seen[..forgotten] {
             self.entries.remove(id);
         }
     }
@@ -445,9 +445,10 @@ impl Producers {
     pub fn expire(&mut self, now: Now, age: Duration) {
         let age = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
         let is_young = |seen: Timestamp| now.trusted.get().saturating_sub(seen.get()) < age;
-        self.entries.retain(|_, entry| is_young(entry.seen) || !entry.may_be_forgotten());
         self.refused.retain(|refused| now.instant.since(refused.at) < REFUSED_AGE);
         self.gaps.expire(now.instant);
+        self.entries
+            .retain(|id, it| is_young(it.seen) || !it.may_be_forgotten() || self.gaps.has(*id));
         if let Some(transactions) = &mut self.transactions {
             transactions.expire_verifications(now.instant);
         }
