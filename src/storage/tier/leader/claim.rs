@@ -151,6 +151,13 @@ impl TierLeader {
             next.restart(start, closes);
         } else if next.end < start {
             let Some(survey) = &self.survey else { return self.begin_survey() };
+            // An earlier leader's segment may have to replace all those of the root.
+            let needs_pages = |it: &RemoteSegment| {
+                it.end_offset > next.end && next.cut_needs_pages(it.name.base_offset)
+            };
+            if survey.complete.iter().any(needs_pages) {
+                return self.ask(PendingStep::Read, ManifestTask::ReadWhole.on(&self.keys));
+            }
             if let Err(conflict) = reach_local_log(&mut next, &survey.complete, facts, &mut notes) {
                 self.refuse(conflict, facts);
                 return None;
