@@ -75,8 +75,8 @@ pub(super) struct LaneCheckpoints {
     pub(super) written_bytes: u64,
     free_bytes: u64,
     /// Partial blocks are copied out of the files before this generation, and never into them. It
-    /// rises only with a whole reserve, or once those files are freed. No partition can therefore use
-    /// the reserve twice, and take the room of one that keeps the oldest file.
+    /// rises only while the reserve is intact, or once those files are freed. Repeated checkpoints
+    /// therefore copy no partition into the reserve twice.
     pub(super) first_recent_generation: u64,
     /// The current checkpoint relies on the entries up to this one.
     pub(super) awaited: Lsn,
