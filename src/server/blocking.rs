@@ -5,7 +5,7 @@
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::AsFd;
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 use std::sync::Once;
 
@@ -20,6 +20,7 @@ use crate::io::{
     DirectoryEntry, DiskDone, DiskError, DiskOp, DiskResult, EntryKind, FileHandle, FileName,
     FreeSpace, OpenMode,
 };
+use crate::types::Timestamp;
 
 /// Converts a disk request into an io_uring operation.
 ///
@@ -60,6 +61,7 @@ pub fn perform(op: DiskOp, closer: &Closer) -> DiskResult {
         DiskOp::List { path } => list_directory(&path).map(DiskDone::Listed).map_err(failed),
         DiskOp::Lock { path } => lock(&path, closer),
         DiskOp::FreeSpace { path } => free_space(&path),
+        DiskOp::Modified { path } => modified(&path),
         DiskOp::Write { .. }
         | DiskOp::Read { .. }
         | DiskOp::Sync { .. }
@@ -73,6 +75,13 @@ pub(super) fn allocate(file: &FileHandle, position: u64, len: u64) -> Option<Dis
         || rustix::fs::fallocate(RuntimeFile::of(file), FallocateFlags::empty(), position, len);
     let result = rustix::io::retry_on_intr(call);
     (result != Err(rustix::io::Errno::OPNOTSUPP)).then(|| done(result))
+}
+
+fn modified(path: &str) -> DiskResult {
+    let status = fs::metadata(path).map_err(failed)?;
+    let millis =
+        status.mtime().saturating_mul(1000).saturating_add(status.mtime_nsec() / 1_000_000);
+    Ok(DiskDone::Modified(Timestamp::new(millis)))
 }
 
 fn failed(error: impl Into<io::Error>) -> DiskError {

@@ -49,6 +49,7 @@ impl DevicePaths {
             | DiskOp::RemoveDirectory { path }
             | DiskOp::SyncDirectory { path }
             | DiskOp::List { path }
+            | DiskOp::Modified { path }
             | DiskOp::Lock { path }
             | DiskOp::FreeSpace { path } => Path::new(&**path),
         };

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::io::simulated::{DiskCounts, SimDisk, disk_of};
 use crate::io::{DiskDone, DiskError, DiskOp, DiskResult, EntryKind, FileHandle, FileName};
 use crate::prng::Prng;
+use crate::types::Timestamp;
 
 /// Latency of a request whose path is on a missing disk or outside all disks.
 const ELSEWHERE_NANOS: u64 = 10_000;
@@ -145,6 +146,7 @@ impl Disks {
             | DiskOp::RemoveDirectory { path }
             | DiskOp::SyncDirectory { path }
             | DiskOp::List { path }
+            | DiskOp::Modified { path }
             | DiskOp::Lock { path }
             | DiskOp::FreeSpace { path } => path,
         };
@@ -190,6 +192,12 @@ impl Disks {
             free.directory.0 = number % count;
         }
         result
+    }
+
+    /// As [`Self::complete`], for a broker whose wall clock shows `now`.
+    pub(super) fn complete_at(&mut self, number: u64, now: Timestamp) -> DiskResult {
+        self.all().for_each(|disk| disk.clock = now);
+        self.complete(number)
     }
 
     fn perform(&mut self, op: DiskOp) -> DiskDone {

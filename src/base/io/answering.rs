@@ -59,7 +59,7 @@ impl AnsweringDisk {
                 return Ok(DiskDone::Read(MemoryRange::copy_of(&vec![0; len])));
             }
             DiskOp::FreeSpace { .. } => return Ok(DiskDone::Free(self.free)),
-            op @ (DiskOp::ReadFile { .. } | DiskOp::List { .. }) => {
+            op @ (DiskOp::ReadFile { .. } | DiskOp::List { .. } | DiskOp::Modified { .. }) => {
                 unreachable!("it keeps no byte: {op:?}")
             }
             _ => {}

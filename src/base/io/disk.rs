@@ -4,6 +4,7 @@ use core::{any::Any, fmt, ops::Deref};
 use std::sync::Arc;
 
 use super::MemoryRange;
+use crate::types::Timestamp;
 
 /// The path of a file or directory, on a real or simulated disk. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -167,6 +168,8 @@ pub enum DiskOp {
     Lock { path: FileName },
     /// Queries the file system's free space; completes with [`DiskDone::Free`].
     FreeSpace { path: FileName },
+    /// Queries when a file was last written; completes with [`DiskDone::Modified`].
+    Modified { path: FileName },
 }
 
 /// The result of a successful disk operation.
@@ -186,6 +189,8 @@ pub enum DiskDone {
     /// A directory's entries.
     Listed(Vec<DirectoryEntry>),
     Free(FreeSpace),
+    /// A file's modification time.
+    Modified(Timestamp),
 }
 
 /// The capacity and free space of a file system.

@@ -166,6 +166,18 @@ pub struct BatchHeader {
     pub record_count: i32,
 }
 
+/// How far a batch's header tells the times of its records.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum BatchTime {
+    /// The maximum timestamp is that of the newest record, or the batch has no records.
+    Stated,
+    /// The maximum timestamp is below that of the first record, so only the records tell.
+    /// Validation corrects such a header, but logs have batches that were stored without it.
+    Understated,
+    /// At least the first record has no timestamp.
+    Missing,
+}
+
 /// The header fields that the leader assigns when it appends a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Stamp {
@@ -258,6 +270,16 @@ impl BatchHeader {
         match appended || self.attributes.has_delete_horizon() {
             true => self.max_timestamp,
             false => self.base_timestamp,
+        }
+    }
+
+    #[inline]
+    pub fn time(&self) -> BatchTime {
+        match self.first_timestamp().known() {
+            Some(first) if first <= self.max_timestamp => BatchTime::Stated,
+            _ if self.record_count == 0 => BatchTime::Stated,
+            Some(_) => BatchTime::Understated,
+            None => BatchTime::Missing,
         }
     }
 

@@ -25,7 +25,9 @@ pub use building::{BatchBuilder, BatchOptions, BuildError, NewRecord, Producer, 
 pub use compression::{Codec, Compression, DecompressError, Decompressor, compress, decompress};
 pub use control::{ControlKind, EndTransactionMarker};
 pub use crc::{Crc32c, crc32c, crc32c_with_new_start};
-pub use header::{Attributes, BatchHeader, HEADER_BYTES, HeaderError, Stamp, TimestampType};
+pub use header::{
+    Attributes, BatchHeader, BatchTime, HEADER_BYTES, HeaderError, Stamp, TimestampType,
+};
 pub use iteration::{Header, Headers, Record, RecordError, Records};
 pub use key_hash::{coordinator_partition, murmur2};
 pub use recompression::recompress;

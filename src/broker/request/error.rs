@@ -104,6 +104,12 @@ pub(crate) fn append_error_code(error: AppendError) -> (ErrorCode, Message) {
             ErrorCode::OutOfOrderSequenceNumber,
             "a sequence number is missing in front of the batch",
         ),
+        // Clients abort on this error and get a new epoch. OUT_OF_ORDER_SEQUENCE_NUMBER would be
+        // fatal to librdkafka.
+        AppendError::ReusedSequence => (
+            ErrorCode::UnknownProducerId,
+            "an earlier transaction has used this sequence number: abort, and send the records again",
+        ),
         AppendError::OldProducerEpoch { current } => {
             let text = format!("a producer of epoch {current} has taken over");
             return (ErrorCode::InvalidProducerEpoch, text.into());

@@ -11,13 +11,15 @@ use crate::cli::names::TopicArg;
 use crate::cli::output::print_rows;
 use crate::cli::{CliError, ReportArgs, timestamp};
 use crate::client::admin::delete_records;
-use crate::client::{OffsetAt, offsets};
+use crate::client::{Cluster, OffsetAt, TopicInfo, header_at, offsets};
+use crate::record::BatchTime;
 use crate::types::Offset;
 
 /// Delete the oldest records of a topic
 ///
 /// Without --execute nothing is deleted: the command shows what would be. An offset beyond the end of a
-/// partition is refused, and so is a time in the future that would empty one.
+/// partition is refused, and so is a time in the future that would empty one. A time is also refused
+/// if the last records to delete have no timestamp.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -69,6 +71,9 @@ pub(super) fn run(args: &TrimArgs) -> Result<(), CliError> {
         (place > starts[&index]).then_some((index, place))
     };
     let places: BTreeMap<i32, Offset> = places.into_iter().filter_map(within).collect();
+    if matches!(args.before, From::Time(_)) {
+        check_ages(cluster, &topic, &places)?;
+    }
     if args.execute {
         delete_records(cluster, &topic, &places).map_err(|error| with_remedy(name, error))?;
     }
@@ -85,6 +90,27 @@ pub(super) fn run(args: &TrimArgs) -> Result<(), CliError> {
     print_rows(rows.collect(), args.report.json, "no records are older than that")?;
     if !args.execute && !args.report.json && !places.is_empty() {
         eprintln!("nothing was deleted: add --execute to delete these records for good");
+    }
+    Ok(())
+}
+
+/// A lookup by time passes over records without a timestamp, however new they are. Only an older
+/// record after them shows that they are old too, so the last batch to delete must have a time.
+fn check_ages(
+    cluster: &mut Cluster,
+    topic: &TopicInfo,
+    places: &BTreeMap<i32, Offset>,
+) -> Result<(), CliError> {
+    for (index, place) in places {
+        let last = header_at(cluster, topic, *index, place.plus(-1))?;
+        if last.is_ok_and(|header| header.time() == BatchTime::Missing) {
+            bail!(
+                "nothing was deleted: the records before offset {place} of {} partition {index} \
+                 have no timestamp, so their age is not known; name an offset with --before and \
+                 --partition",
+                topic.name
+            );
+        }
     }
     Ok(())
 }

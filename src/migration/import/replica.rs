@@ -12,7 +12,7 @@ use crate::disk::Change;
 use crate::io::FileName;
 use crate::log::{
     AbortedTransaction, FileKind, KeptBatches, LEADER_EPOCHS_FILE, LeaderEpochs, LogCheckpoint,
-    LogSettings, METADATA_FILE, Place, TimeIndex, file_name,
+    LogSettings, METADATA_FILE, Place, SeenTimes, TimeIndex, file_name,
 };
 use crate::partition::Producers;
 use crate::record::{BatchBuilder, BatchHeader, BatchOptions};
@@ -89,10 +89,9 @@ impl LogEnd {
     }
 
     fn note_timestamp(&mut self, header: &BatchHeader) {
-        let timestamp = header.max_timestamp;
-        if timestamp.get() >= 0 && self.largest.is_none_or(|(largest, _)| timestamp > largest) {
-            self.largest = Some((timestamp, header.last_offset()));
-        }
+        let mut seen = SeenTimes { largest: self.largest, ..SeenTimes::default() };
+        seen.see(header);
+        self.largest = seen.largest;
     }
 }
 
@@ -346,7 +345,7 @@ impl Examination<'_> {
         }
         end.largest = largest;
         match last.first_header(self.disk)? {
-            Ok(first) => end.first_timestamp = Some(first.max_timestamp).filter(|it| it.get() >= 0),
+            Ok(first) => end.first_timestamp = first.max_timestamp.known(),
             Err(WalkEnd::Whole) => {}
             Err(_) => return Ok(None),
         }
@@ -437,8 +436,8 @@ impl Examination<'_> {
             let aborted = (header.base_offset >= known)
                 .then(|| end.producers.appended(header, batch.stored_section(), self.now));
             end.producers.settle_markers(settled);
-            if batches.size() == Position::ZERO && header.max_timestamp.get() >= 0 {
-                end.first_timestamp = Some(header.max_timestamp);
+            if batches.size() == Position::ZERO {
+                end.first_timestamp = header.max_timestamp.known();
             }
             batches.add(header, aborted.flatten(), &settings);
             end.note_timestamp(header);

@@ -250,7 +250,8 @@ impl<'a> ClusterWorld<'a> {
             ClusterEvent::Disk { place, owner, token, number } => {
                 let Some(process) = self.process_at(place) else { return };
                 process.disk_requests -= 1;
-                let result = self.nodes[place.node].disks.complete(number);
+                let node = &mut self.nodes[place.node];
+                let result = node.disks.complete_at(number, node.clock(self.now).timestamp);
                 self.give(place, Input::Disk { owner, token, result });
             }
             ClusterEvent::Job(place, job) => {

@@ -467,7 +467,7 @@ impl World {
         match event {
             Event::Disk { life, shard, owner, token, number, commit } if life == self.life => {
                 self.commits_on_way -= u32::from(commit);
-                let result = self.disks.complete(number);
+                let result = self.disks.complete_at(number, self.clock().timestamp);
                 self.give(shard, Input::Disk { owner, token, result });
                 self.count_recovery_step();
                 self.count_truncation_step();

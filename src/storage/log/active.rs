@@ -9,6 +9,7 @@ use super::segment::{FileKind, SealedSegment, file_name};
 use super::time_index::{self, TimeIndex};
 use super::token::{Step, Token};
 use super::transaction_index::{self, AbortedTransaction};
+use super::untimed::{SeenTimes, Untimed};
 use super::writer::{Goal, SegmentWriter};
 use crate::io::{DiskOp, DiskQueue, FileName, round_down_to_block, round_up_to_block};
 use crate::planted::{Bug, planted};
@@ -44,8 +45,10 @@ pub(super) struct Active {
     saved_offsets: usize,
     saved_times: usize,
     pub(super) bytes_since_entry: u64,
-    /// The segment's largest timestamp, and the last offset of the batch that contains it.
-    largest: Option<(Timestamp, Offset)>,
+    pub(super) seen: SeenTimes,
+    /// When this run appended the first batch without a time. Such batches end no segment by
+    /// `segment.ms` when they arrive, so retention ends it that long after this time.
+    pub(super) untimed_since: Option<Timestamp>,
     /// Largest timestamp of the first batch. The age for `segment.ms` is measured from it.
     first_timestamp: Option<Timestamp>,
     /// Set if a previous run left a transaction index file for this segment. The file may list
@@ -66,7 +69,8 @@ impl Active {
         offsets: OffsetIndex,
         times: TimeIndex,
     ) -> Self {
-        let largest = times.last(base);
+        let untimed = if synced > Position::ZERO { Untimed::Unknown } else { Untimed::Absent };
+        let seen = SeenTimes { largest: times.last(base), untimed };
         Self {
             writer: SegmentWriter::new(base, serial, synced.get()),
             size: synced,
@@ -75,7 +79,8 @@ impl Active {
             offsets,
             times,
             bytes_since_entry: 0,
-            largest,
+            seen,
+            untimed_since: None,
             first_timestamp: None,
             has_transaction_index: false,
         }
@@ -117,16 +122,13 @@ impl Active {
     /// Updates the size, timestamps and indexes for an appended batch.
     pub(super) fn appended(&mut self, header: &BatchHeader, settings: &LogSettings) {
         let bytes = header.total_bytes() as u64;
-        let timestamp = header.max_timestamp;
-        if self.first_timestamp.is_none() && timestamp.get() >= 0 {
-            self.first_timestamp = Some(timestamp);
+        if self.first_timestamp.is_none() {
+            self.first_timestamp = header.max_timestamp.known();
         }
-        if self.largest.is_none_or(|(largest, _)| timestamp > largest) {
-            self.largest = Some((timestamp, header.last_offset()));
-        }
+        self.seen.see(header);
         if self.bytes_since_entry > settings.index_interval_bytes {
             self.offsets.push(self.base(), header.last_offset(), self.size);
-            if let Some((largest, offset)) = self.largest {
+            if let Some((largest, offset)) = self.seen.largest {
                 self.times.push(self.base(), largest, offset);
             }
             self.bytes_since_entry = 0;
@@ -144,10 +146,10 @@ impl Active {
         first: Option<Timestamp>,
     ) {
         let timestamp = |largest: Option<(Timestamp, Offset)>| largest.map(|(at, _)| at);
-        if timestamp(largest) > timestamp(self.largest) {
-            self.largest = largest;
+        if timestamp(largest) > timestamp(self.seen.largest) {
+            self.seen.largest = largest;
         }
-        self.first_timestamp = first.or(self.times.first()).or(timestamp(self.largest));
+        self.first_timestamp = first.or(self.times.first()).or(timestamp(self.seen.largest));
     }
 
     /// The first batch's largest timestamp.
@@ -157,7 +159,7 @@ impl Active {
 
     /// The segment's largest timestamp, and an offset at or after the record that has it.
     pub(super) fn largest(&self) -> Option<(Timestamp, Offset)> {
-        self.largest
+        self.seen.largest
     }
 
     /// Saves index entries to the index files, so that a restart need not rebuild them. Only
@@ -192,7 +194,7 @@ impl Active {
 
     /// Closes the segment for appends and starts sealing it.
     pub(super) fn seal(mut self, end_offset: Offset, snapshot: Option<Vec<u8>>) -> Sealing {
-        if let Some((largest, offset)) = self.largest {
+        if let Some((largest, offset)) = self.seen.largest {
             self.times.push(self.base(), largest, offset);
         }
         let mut files = VecDeque::from([
@@ -217,6 +219,7 @@ impl Active {
             offsets,
             times,
             first_timestamp: self.first_timestamp,
+            untimed: self.seen.untimed,
             has_transaction_index: self.has_transaction_index,
             files,
             stage,
@@ -249,6 +252,7 @@ pub(super) struct Sealing {
     pub(super) offsets: Arc<OffsetIndex>,
     pub(super) times: Arc<TimeIndex>,
     pub(super) first_timestamp: Option<Timestamp>,
+    pub(super) untimed: Untimed,
     has_transaction_index: bool,
     files: VecDeque<(FileKind, Offset, Vec<u8>)>,
     stage: SealingStage,
@@ -358,7 +362,7 @@ impl Sealing {
         let mut sealed = SealedSegment::new(self.base(), self.end_offset, self.size);
         sealed.largest = Some(self.times.last(self.writer.base_offset));
         sealed.first_timestamp = Some(self.first_timestamp);
-        sealed.is_verified = true;
+        sealed.untimed = self.untimed;
         sealed.aborted = (!self.has_transaction_index).then(Vec::new);
         // The indexes are dropped to save memory. A read loads them from their files on demand.
         sealed
@@ -376,7 +380,8 @@ mod tests {
         let mut active = Active::new(Offset::new(7), 0);
         active.set_timestamps(Some((Timestamp::new(5), Offset::new(8))), None);
         let sealed = active.seal(Offset::new(9), None).into_sealed();
-        assert!(sealed.offsets.is_none() && sealed.times.is_none() && sealed.is_verified);
+        assert!(sealed.offsets.is_none() && sealed.times.is_none());
+        assert_eq!(sealed.untimed, Untimed::Absent);
         assert_eq!(sealed.largest, Some(Some((Timestamp::new(5), Offset::new(8)))));
     }
 }

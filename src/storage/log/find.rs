@@ -4,9 +4,9 @@ use super::largest::LargestSearch;
 use super::read::{Cursor, Landing, Load, ReadError, Step, done};
 use super::segment::SealedSegment;
 use super::tail::Ranges;
-use super::{Log, Place};
+use super::{Log, Place, Untimed};
 use crate::io::MemoryRange;
-use crate::record::BatchHeader;
+use crate::record::{BatchHeader, BatchTime};
 use crate::types::{Offset, Position, Timestamp};
 
 /// The record that a timestamp search looks for.
@@ -152,9 +152,12 @@ impl TimestampSearch {
             self.largest = None;
         }
         let (timestamp, first) = (self.timestamp, self.target.first_offset(log));
+        let opens_understated = !self.target.wants_largest();
         // A batch that compaction has emptied keeps its timestamp.
-        let is_match = |it: &BatchHeader| {
-            it.max_timestamp >= timestamp && it.record_count > 0 && it.next_offset() > first
+        let is_match = |header: &BatchHeader| {
+            let is_late_enough = header.max_timestamp >= timestamp
+                || (opens_understated && header.time() == BatchTime::Understated);
+            is_late_enough && header.record_count > 0 && header.next_offset() > first
         };
         loop {
             if self.walk.is_none() {
@@ -180,17 +183,33 @@ impl TimestampSearch {
     }
 
     /// Begins the scan of the next segment that may have a match.
+    ///
+    /// No index has the batches whose headers understate their times. The search opens those that
+    /// follow the last batch that is known to be too old, since records are appended roughly in the
+    /// order of their times. To open all of them, it would have to read the whole log.
     fn next_walk(&self, log: &Log) -> Result<Step<Option<Walk>>, ReadError> {
         let first = self.target.first_offset(log);
-        for base in log.bases_from(first).filter(|base| *base >= self.from) {
+        let mut bases = log.bases_from(first).filter(|base| *base >= self.from).peekable();
+        while let Some(base) = bases.next() {
+            let may_hide_times = log.untimed_of(base).may_hide_times();
             let offset = match done!(log.largest_of(base)) {
-                None if log.is_unverified(base) => base,
+                None if may_hide_times => base,
                 Some((largest, _)) if largest >= self.timestamp => {
-                    done!(log.time_floor(base, self.timestamp)).max(first)
+                    done!(log.time_floor(base, self.timestamp))
+                }
+                Some((_, offset)) if may_hide_times && !self.target.wants_largest() => {
+                    let next = match bases.peek() {
+                        Some(next) => done!(log.largest_of(*next)),
+                        None => None,
+                    };
+                    if next.is_some_and(|(largest, _)| largest < self.timestamp) {
+                        continue;
+                    }
+                    offset
                 }
                 _ => continue,
             };
-            return Ok(Step::Done(Some(done!(Walk::at(log, base, offset)))));
+            return Ok(Step::Done(Some(done!(Walk::at(log, base, offset.max(first))))));
         }
         Ok(Step::Done(None))
     }
@@ -205,7 +224,14 @@ impl Log {
 
     /// Whether an empty time index may mean a missing file, instead of records without timestamps.
     pub(super) fn is_unverified(&self, base: Offset) -> bool {
-        self.sealed_segment(base).is_some_and(|it| !it.is_verified)
+        self.sealed_segment(base).is_some_and(|it| it.untimed == Untimed::Unknown)
+    }
+
+    fn untimed_of(&self, base: Offset) -> Untimed {
+        let active = self.active.iter().filter(|it| it.base() == base).map(|it| it.seen.untimed);
+        let sealing = self.sealing.iter().filter(|it| it.base() == base).map(|it| it.untimed);
+        let sealed = self.sealed_segment(base).map(|it| it.untimed);
+        sealed.into_iter().chain(sealing).chain(active).next().unwrap_or_default()
     }
 
     /// The largest timestamp of a segment, and an offset in the batch that contains it.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::active::Active;
-use super::{LogSettings, OffsetIndex, SealedSegment, TimeIndex};
+use super::{LogSettings, OffsetIndex, SealedSegment, SeenTimes, TimeIndex};
 use crate::record::BatchHeader;
 use crate::types::{Offset, Position, Timestamp};
 
@@ -13,7 +13,7 @@ pub(super) struct SegmentIndexer {
     offsets: OffsetIndex,
     times: TimeIndex,
     bytes_since_entry: u64,
-    largest: Option<(Timestamp, Offset)>,
+    seen: SeenTimes,
     pub(super) first_timestamp: Option<Timestamp>,
 }
 
@@ -23,7 +23,7 @@ pub(super) struct IndexMark {
     position: Position,
     time_entries: usize,
     bytes_since_entry: u64,
-    largest: Option<(Timestamp, Offset)>,
+    seen: SeenTimes,
 }
 
 impl IndexMark {
@@ -32,7 +32,7 @@ impl IndexMark {
             position: active.size,
             time_entries: active.times.len(),
             bytes_since_entry: active.bytes_since_entry,
-            largest: active.largest().filter(|(timestamp, _)| timestamp.get() >= 0),
+            seen: active.seen,
         }
     }
 }
@@ -40,22 +40,19 @@ impl IndexMark {
 impl SegmentIndexer {
     /// An indexer that has processed the batches before `mark`.
     pub(super) fn at(active: &Active, mark: IndexMark) -> Self {
-        let IndexMark { position, time_entries, bytes_since_entry, largest } = mark;
+        let IndexMark { position, time_entries, bytes_since_entry, seen } = mark;
         let (offsets, times) = (active.offsets.before(position), active.times.prefix(time_entries));
-        let first_timestamp = largest.and(active.first_timestamp());
-        Self { position, offsets, times, bytes_since_entry, largest, first_timestamp }
+        let first_timestamp = seen.largest.and(active.first_timestamp());
+        Self { position, offsets, times, bytes_since_entry, seen, first_timestamp }
     }
 
     pub(super) fn add(&mut self, header: &BatchHeader, base: Offset, settings: &LogSettings) {
         let bytes = header.total_bytes() as u64;
-        let timestamp = header.max_timestamp;
-        if timestamp.get() >= 0 && self.largest.is_none_or(|(largest, _)| timestamp > largest) {
-            self.largest = Some((timestamp, header.last_offset()));
-            self.first_timestamp.get_or_insert(timestamp);
-        }
+        self.first_timestamp = self.first_timestamp.or(header.max_timestamp.known());
+        self.seen.see(header);
         if self.bytes_since_entry > settings.index_interval_bytes {
             self.offsets.push(base, header.last_offset(), self.position);
-            if let Some((largest, offset)) = self.largest {
+            if let Some((largest, offset)) = self.seen.largest {
                 self.times.push(base, largest, offset);
             }
             self.bytes_since_entry = 0;
@@ -72,7 +69,7 @@ impl SegmentIndexer {
         size: Position,
     ) -> (SealedSegment, [Vec<u8>; 2]) {
         assert_eq!(self.position, size, "what was counted is what was written");
-        if let Some((largest, offset)) = self.largest {
+        if let Some((largest, offset)) = self.seen.largest {
             self.times.push(base, largest, offset);
         }
         let indexes = [
@@ -80,8 +77,8 @@ impl SegmentIndexer {
             self.times.encode(0..self.times.len()),
         ];
         let mut segment = SealedSegment::new(base, end, size);
-        segment.largest = Some(self.largest);
-        segment.is_verified = true;
+        segment.largest = Some(self.seen.largest);
+        segment.untimed = self.seen.untimed;
         segment.is_pinned = true;
         segment.offsets = Some(Arc::new(self.offsets));
         segment.times = Some(Arc::new(self.times));

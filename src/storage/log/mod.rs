@@ -32,6 +32,7 @@ mod token;
 mod transaction_index;
 mod truncation;
 mod unsynced;
+mod untimed;
 mod writer;
 
 use std::collections::VecDeque;
@@ -74,6 +75,7 @@ pub use self::time_index::TimeIndex;
 pub use self::transaction_index::AbortedTransaction;
 pub use self::truncation::{KeptBatches, SegmentMark, Shortening};
 pub use self::unsynced::Unsynced;
+pub use self::untimed::{SeenTimes, Untimed};
 pub(crate) use self::writer::RESERVATION_BYTES_MIN;
 
 /// Kafka's file that holds the topic id.

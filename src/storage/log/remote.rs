@@ -60,7 +60,7 @@ impl Log {
         let times = TimeIndex::parse(times, base_offset, end_offset);
         segment.offsets =
             Some(Arc::new(OffsetIndex::parse(offsets, base_offset, size, end_offset)));
-        (segment.largest, segment.is_verified) = (Some(times.last(base_offset)), true);
+        segment.largest = Some(times.last(base_offset));
         (segment.times, segment.aborted) = (Some(Arc::new(times)), Some(aborted));
         segment.file = Some(FileHandle::new(RemoteFile));
         let nowhere = LogDirectory { index: 0, id: Uuid::ZERO, path: FileName::new("") };

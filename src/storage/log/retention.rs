@@ -1,10 +1,9 @@
 //! Retention of a log. The log start offset advances, and once that is durable, the files of
 //! earlier segments are removed one at a time.
 //!
-//! A segment's age is that of its largest timestamp. A segment without timestamps expires with the
-//! next, younger one. Kafka uses the file's modification time instead, which a copy or restore
-//! changes. There is no `file.delete.delay.ms`: readers hold open files, which stay readable until
-//! closed.
+//! A segment's age is that of its newest record. A record without a time ages from its append
+//! ([`Untimed`]). A segment without records expires with the next one. There is no
+//! `file.delete.delay.ms`: readers hold open files, which stay readable until closed.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -12,7 +11,7 @@ use std::collections::VecDeque;
 use super::active::Active;
 use super::segment::{FileKind, SealedSegment, file_name};
 use super::token::{Step, Token};
-use super::{Log, Place};
+use super::{Log, Place, SeenTimes, Untimed};
 use crate::config::CopyLag;
 use crate::io::{DiskOp, DiskQueue, FileName};
 use crate::planted::{Bug, planted};
@@ -36,6 +35,10 @@ pub enum Lack {
     Batches(Offset),
     /// The timestamp of the segment's first batch.
     First(Offset),
+    /// The modification time of the segment's file.
+    Modified(Offset),
+    /// The active segment has batches of an earlier run. It must be sealed before they can be read.
+    Seal,
 }
 
 /// The result of a retention check.
@@ -90,44 +93,87 @@ impl Removals {
     }
 }
 
-/// A segment as input to retention. `largest` is an error while the timestamp is not loaded.
+/// A segment as input to retention. `newest` is an error while its age is not known.
 struct Candidate {
     end_offset: Offset,
     bytes: u64,
-    largest: Result<Option<Timestamp>, Lack>,
+    newest: Result<Option<Timestamp>, Lack>,
 }
 
 impl Candidate {
     fn of(segment: &SealedSegment, horizon: Option<Timestamp>) -> Self {
-        let largest = segment.largest_timestamp(horizon);
-        Self { end_offset: segment.end_offset, bytes: segment.size.get(), largest }
+        let newest = segment.newest_time(horizon);
+        Self { end_offset: segment.end_offset, bytes: segment.size.get(), newest }
+    }
+}
+
+/// The time of a segment's newest record. `lacks` names the cure if the batches have not been
+/// seen, and if the time of their append is not known.
+fn newest_time(
+    seen: SeenTimes,
+    horizon: Option<Timestamp>,
+    lacks: [Lack; 2],
+) -> Result<Option<Timestamp>, Lack> {
+    let largest = seen.largest.map(|(timestamp, _)| timestamp);
+    match seen.untimed {
+        Untimed::Absent => Ok(largest),
+        Untimed::Present { appended_until: time @ Some(_), .. } => Ok(largest.max(time)),
+        // Records without a time, or a damaged index, can only make a segment look older than it
+        // is. So an index that says "young" is enough.
+        _ if largest.is_some() && largest >= horizon => Ok(largest),
+        Untimed::Unknown => Err(lacks[0]),
+        Untimed::Present { .. } => Err(lacks[1]),
     }
 }
 
 impl SealedSegment {
-    /// The segment's largest timestamp, if any. A timestamp before `horizon` is returned only once
-    /// it is verified against the batches.
+    /// The time of the segment's newest record, if it has one. A time before `horizon` is returned
+    /// only once it is verified against the batches; a later one may be too early.
     ///
     /// # Errors
     ///
     /// Names the information that must be loaded first.
-    pub fn largest_timestamp(&self, horizon: Option<Timestamp>) -> Result<Option<Timestamp>, Lack> {
-        let largest = self.largest.ok_or(Lack::Times(self.base_offset))?;
-        let timestamp = largest.map(|(timestamp, _)| timestamp);
-        // A damaged index can only make the segment look older than it is. So trust an index that
-        // says "young", but check the batches before treating the segment as old.
-        let young = timestamp.is_some_and(|timestamp| Some(timestamp) >= horizon);
-        if young || self.is_verified { Ok(timestamp) } else { Err(Lack::Batches(self.base_offset)) }
+    pub fn newest_time(&self, horizon: Option<Timestamp>) -> Result<Option<Timestamp>, Lack> {
+        let base = self.base_offset;
+        let seen =
+            SeenTimes { largest: self.largest.ok_or(Lack::Times(base))?, untimed: self.untimed };
+        newest_time(seen, horizon, [Lack::Batches(base), Lack::Modified(base)])
     }
 }
 
 impl Log {
     /// Records the timestamp read from the first batch of a sealed segment.
     pub fn set_first_timestamp(&mut self, base: Offset, first: Option<Timestamp>) {
-        let at = self.sealed.binary_search_by_key(&base, |segment| segment.base_offset);
-        if let Some(segment) = at.ok().and_then(|at| self.sealed.get_mut(at)) {
+        if let Some(segment) = self.sealed_at(base) {
             segment.first_timestamp = Some(first);
         }
+    }
+
+    /// Records the modification time of a sealed segment's file.
+    pub fn set_modified(&mut self, base: Offset, time: Timestamp) {
+        if let Some(segment) = self.sealed_at(base) {
+            segment.untimed.appended_by(time);
+        }
+    }
+
+    fn sealed_at(&mut self, base: Offset) -> Option<&mut SealedSegment> {
+        let at = self.sealed.binary_search_by_key(&base, |segment| segment.base_offset);
+        self.sealed.get_mut(at.ok()?)
+    }
+
+    /// Notes that the last batch, whose header states no time, was appended at `now`.
+    #[cold]
+    pub fn untimed_appended(&mut self, now: Timestamp) {
+        let active = self.active.as_mut().expect("a batch was appended");
+        active.seen.untimed.appended_by(now);
+        active.untimed_since.get_or_insert(now);
+    }
+
+    /// Whether the active segment has taken records without a time for longer than `age_max`.
+    pub fn has_aged_untimed(&self, age_max: Duration, now: Timestamp) -> bool {
+        let since = self.active.as_ref().and_then(|active| active.untimed_since);
+        let age = since.and_then(|it| u64::try_from(now.get().saturating_sub(it.get())).ok());
+        age.is_some_and(|millis| Duration::from_millis(millis) > age_max)
     }
 
     /// Finds the segments that have expired at `now`. Only segments below `visible`, the high
@@ -140,7 +186,7 @@ impl Log {
         let active = active.filter(|_| self.sealing.is_empty()).map(|active| Candidate {
             end_offset: self.end_offset,
             bytes: active.size.get(),
-            largest: Ok(active.largest().map(|(timestamp, _)| timestamp)),
+            newest: newest_time(active.seen, horizon, [Lack::Seal; 2]),
         });
         let mut over = limits.bytes_max.and_then(|max| self.size_bytes().checked_sub(max));
         let (mut start, mut lack) = (self.start_offset, None);
@@ -153,13 +199,13 @@ impl Log {
                 start = start.max(candidate.end_offset);
                 continue;
             }
-            match (horizon, candidate.largest) {
+            match (horizon, candidate.newest) {
                 (None, _) => break,
                 (Some(_), Err(unknown)) => {
                     lack = Some(unknown);
                     break;
                 }
-                (Some(horizon), Ok(Some(largest))) if largest >= horizon => break,
+                (Some(horizon), Ok(Some(newest))) if newest >= horizon => break,
                 (Some(_), Ok(Some(_))) => start = start.max(candidate.end_offset),
                 (Some(_), Ok(None)) => {}
             }
@@ -195,13 +241,10 @@ impl Log {
         Some(super::SegmentScan::new(path, base, segment.size))
     }
 
-    /// Records the result of a full scan: the segment's largest timestamp, and the last offset of
-    /// the batch that contains it.
-    pub fn verified(&mut self, base: Offset, largest: Option<(Timestamp, Offset)>) {
-        let at = self.sealed.binary_search_by_key(&base, |segment| segment.base_offset);
-        if let Some(segment) = at.ok().and_then(|at| self.sealed.get_mut(at)) {
-            segment.largest = Some(largest);
-            segment.is_verified = true;
+    /// Records the result of a full scan.
+    pub fn verified(&mut self, base: Offset, seen: SeenTimes) {
+        if let Some(segment) = self.sealed_at(base) {
+            (segment.largest, segment.untimed) = (Some(seen.largest), seen.untimed);
         }
     }
 
@@ -280,7 +323,7 @@ mod tests {
         let (base, end) = (Offset::new(base), Offset::new(end));
         let mut segment = SealedSegment::new(base, end, Position::new(100));
         segment.largest = Some(largest.map(|largest| (Timestamp::new(largest), base)));
-        segment.is_verified = true;
+        segment.untimed = Untimed::Absent;
         segment
     }
 
@@ -313,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn a_segment_without_timestamps_goes_with_the_one_behind_it() {
+    fn a_segment_without_records_goes_with_the_one_behind_it() {
         let none = |at| segment(at, at + 10, None);
         let log = log(vec![none(0), segment(10, 20, Some(DAY)), none(20), none(30)]);
         assert_eq!(expired(&log, Some(9), None), (0, None));
@@ -341,11 +384,12 @@ mod tests {
     #[test]
     fn an_index_alone_decides_only_what_stays() {
         let mut one = segment(0, 10, Some(DAY));
-        one.is_verified = false;
+        one.untimed = Untimed::Unknown;
         let mut log = log(vec![one, segment(10, 20, Some(DAY))]);
         assert_eq!(expired(&log, Some(9), None), (0, None));
         assert_eq!(expired(&log, Some(8), None), (0, Some(Lack::Batches(Offset::ZERO))));
-        log.verified(Offset::ZERO, Some((Timestamp::new(DAY), Offset::ZERO)));
+        let largest = Some((Timestamp::new(DAY), Offset::ZERO));
+        log.verified(Offset::ZERO, SeenTimes { largest, untimed: Untimed::Absent });
         assert_eq!(expired(&log, Some(8), None), (20, None));
         log.sealed[0].largest = None;
         assert_eq!(expired(&log, Some(8), None), (0, Some(Lack::Times(Offset::ZERO))));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::offset_index::OffsetIndex;
 use super::time_index::TimeIndex;
 use super::transaction_index::AbortedTransaction;
+use super::untimed::Untimed;
 use crate::io::{FileHandle, FileName};
 use crate::types::{Offset, Position, Timestamp};
 
@@ -102,9 +103,9 @@ pub struct SealedSegment {
     pub largest: Option<Option<(Timestamp, Offset)>>,
     /// The first batch's largest timestamp; `None` until that has been read.
     pub first_timestamp: Option<Option<Timestamp>>,
-    /// Set if `largest` was taken from the batches themselves. Retention deletes by age only then,
-    /// since an index may have lost entries.
-    pub is_verified: bool,
+    /// Unless this is `Unknown`, `largest` was taken from the batches themselves. Retention deletes
+    /// by age only then, since an index may have lost entries.
+    pub untimed: Untimed,
     /// Set while the files still have compaction's temporary names. The log file cannot be reopened
     /// by name then, so it must stay open.
     pub is_pinned: bool,
@@ -123,7 +124,7 @@ impl SealedSegment {
             aborted: Some(Vec::new()),
             largest: None,
             first_timestamp: None,
-            is_verified: false,
+            untimed: Untimed::Unknown,
             is_pinned: false,
         }
     }

@@ -11,7 +11,7 @@ mod waiting;
 use crate::config::{CleanupSettings, CopyLag, TierMode};
 use crate::log::{LeaderEpochs, Log, LogSettings, Place, ReadEnd};
 use crate::planted::{Bug, planted};
-use crate::record::{BatchHeader, Stamp};
+use crate::record::{BatchHeader, BatchTime, Stamp};
 use crate::types::{
     Instant, LeaderEpoch, Now, Offset, PartitionSequence, Timestamp, TopicPartition,
 };
@@ -245,6 +245,10 @@ impl Partition {
             self.log.index_aborted(aborted);
         }
         self.epochs.assign(header.leader_epoch, header.base_offset);
+        if header.time() != BatchTime::Stated {
+            // The trusted clock may lag by the downtime before this run, which would age the batch.
+            self.log.untimed_appended(now.timestamp);
+        }
         if header.attributes.is_transactional() {
             let before = self.unsynced_transactional.map_or(self.end, |(before, _)| before);
             self.unsynced_transactional = Some((before, header.next_offset()));

@@ -33,6 +33,8 @@ pub enum AppendError {
     AwaitsEarlierBatch,
     /// The sequence has a gap that no retry will close.
     OutOfOrder,
+    /// The batch has the sequence of an ended transaction's batch, and may or may not be its retry.
+    ReusedSequence,
     /// The producer has already written with a newer epoch.
     OldProducerEpoch {
         /// The producer's newest epoch.
@@ -140,8 +142,9 @@ impl AppendClass {
     pub(super) fn check(
         &self,
         partition: &mut Partition,
-        header: &BatchHeader,
+        batch: &Batch<'_>,
     ) -> Result<Option<ProducerBatch>, AppendError> {
+        let header = batch.header;
         if let Self::Marker(marker) = self {
             return match partition.producers.accept_marker(marker) {
                 Ok(()) => Ok(None),
@@ -174,10 +177,11 @@ impl AppendClass {
         if !header.has_producer() {
             return Ok(None);
         }
-        match partition.producers.check(header) {
+        match partition.producers.check(header, batch.log_append_time.is_some()) {
             SequenceCheck::Append => Ok(None),
             SequenceCheck::Duplicate(original) => Ok(Some(original)),
             SequenceCheck::OutOfOrder => Err(AppendError::OutOfOrder),
+            SequenceCheck::Reused => Err(AppendError::ReusedSequence),
             SequenceCheck::NotInTransaction => Err(AppendError::NotInTransaction),
             SequenceCheck::TransactionOpen => Err(AppendError::TransactionOpen),
             SequenceCheck::OldEpoch => {

@@ -317,7 +317,7 @@ impl Store {
         if self.holds_back(slot) {
             return Outcome::NoRoom;
         }
-        match class.check(&mut self.table[slot], batch.header) {
+        match class.check(&mut self.table[slot], batch) {
             Ok(None) => {}
             Ok(Some(original)) => return self.duplicate(slot, batch, original, reply),
             Err(error) if class.keeps_offsets() => return Outcome::Answered(Err(error)),

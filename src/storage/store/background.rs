@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use super::directories::DirectoryFault;
-use super::jobs::retention::{LOOKS_PER_TURN, find_expired, has_spent_segment, tiering_lack};
+use super::jobs::retention::{LOOKS_PER_TURN, find_expired, must_seal, tiering_lack};
 use super::jobs::truncation::TruncationWant;
 use super::output::JobOutput;
 use super::{
@@ -153,7 +153,7 @@ impl Store {
             self.expire(slot, &expired);
         }
         let lack = lack.or_else(|| tiering_lack(&self.table[slot], now));
-        if has_spent_segment(&self.table[slot]) {
+        if must_seal(&self.table[slot], lack, now) {
             self.seal_log(slot);
         }
         if let Some(lack) = lack {

@@ -63,7 +63,7 @@ pub(super) fn refuses(
         }
         // After a refusal, the application would write these records to the other cluster too.
         (CopyMode::Draining, AppendClass::Ordinary) => {
-            !matches!(producers.check(header), SequenceCheck::Duplicate(_))
+            !matches!(producers.check(header, false), SequenceCheck::Duplicate(_))
         }
         _ => true,
     }

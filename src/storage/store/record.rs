@@ -243,11 +243,8 @@ pub(super) fn decode(bytes: &[u8], now: Now) -> Option<PartitionRecord> {
             },
             start_offset: Offset::new(record.log_start_offset()),
             end_offset: Offset::new(record.end_offset()),
-            first_timestamp: Some(record.first_timestamp())
-                .filter(|first| *first >= 0)
-                .map(Timestamp::new),
-            largest: (timestamp != Timestamp::NONE)
-                .then(|| (timestamp, Offset::new(record.largest_timestamp_offset()))),
+            first_timestamp: Timestamp::new(record.first_timestamp()).known(),
+            largest: timestamp.known().zip(Some(Offset::new(record.largest_timestamp_offset()))),
         },
         epochs: epochs.collect(),
         producers,
@@ -264,11 +261,11 @@ fn decode_producers(record: &format::Partition<'_>, now: Now) -> Option<Producer
             last_sequence: batch.last_sequence(),
             last_offset: Offset::new(batch.last_offset()),
             timestamp: Timestamp::new(batch.timestamp()),
+            checksum: None,
+            is_committed: false,
         });
         let entry = ProducerEntry {
-            seen: Some(producer.seen())
-                .filter(|seen| *seen >= 0)
-                .map_or(now.trusted, Timestamp::new),
+            seen: Timestamp::new(producer.seen()).known().unwrap_or(now.trusted),
             epoch: ProducerEpoch::new(producer.producer_epoch()),
             last_timestamp: Timestamp::new(producer.last_timestamp()),
             batches: batches.take(BATCHES_READ_MAX).collect(),

@@ -126,9 +126,11 @@ impl Roles {
         header: &BatchHeader,
         now: Now,
     ) -> AppendError {
-        use AppendError::{NotInTransaction, OutOfOrder, TransactionOpen};
+        use AppendError::{NotInTransaction, OutOfOrder, ReusedSequence, TransactionOpen};
         let has_session = self.has_session(now.instant);
-        if !has_session && matches!(error, OutOfOrder | NotInTransaction | TransactionOpen) {
+        if !has_session
+            && matches!(error, OutOfOrder | ReusedSequence | NotInTransaction | TransactionOpen)
+        {
             partition.producers.refused(header, now);
             return AppendError::NotHere;
         }

@@ -70,9 +70,8 @@ pub fn synced_progress(entry: &ReplayedEntry) -> Option<LogCheckpoint> {
         logged: Place { segment_base_offset, position: position.plus(partial.cast_unsigned()) },
         start_offset: Offset::new(start),
         end_offset: Offset::new(end),
-        largest: Some((Timestamp::new(largest), Offset::new(largest_offset)))
-            .filter(|(timestamp, _)| *timestamp != Timestamp::NONE),
-        first_timestamp: (first >= 0).then(|| Timestamp::new(first)),
+        largest: Timestamp::new(largest).known().zip(Some(Offset::new(largest_offset))),
+        first_timestamp: Timestamp::new(first).known(),
     })
 }
 

@@ -19,6 +19,8 @@ pub(super) const PAGED_VERSION: u32 = 11;
 pub(super) const NUMBERS_BELOW: u64 = 1 << 61;
 /// Exclusive limit for a segment's size: its index has positions of 32 bits.
 pub(super) const SEGMENT_BYTES_BELOW: u64 = 1 << 32;
+/// The default of `message.timestamp.after.max.ms`.
+const PRODUCER_AHEAD_MILLIS: i64 = 3_600_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RemoteSegment {
@@ -26,8 +28,9 @@ pub struct RemoteSegment {
     /// No record from this offset on is read from the segment.
     pub end_offset: Offset,
     pub bytes: u64,
+    /// Negative if the segment has records without a timestamp.
     pub first_timestamp: Timestamp,
-    /// Negative if no record has a timestamp.
+    /// Negative if no record has a timestamp. In old uploads, also if no batch header has one.
     pub largest_timestamp: Timestamp,
     pub uploaded_at: Timestamp,
 }
@@ -43,6 +46,24 @@ impl RemoteSegment {
     /// Whether the entry stands for lost segments. No batch fits in one byte.
     pub fn is_placeholder(&self) -> bool {
         (self.bytes, self.name.random) == (1, 0)
+    }
+
+    /// The time of the newest record. Records without a timestamp age from their upload.
+    fn newest_time(&self) -> Timestamp {
+        match self.first_timestamp.known().and(self.largest_timestamp.known()) {
+            Some(largest) => largest,
+            None => self.largest_timestamp.max(self.uploaded_at),
+        }
+    }
+
+    /// Whether a record may have a timestamp of at least `since`. If the batch headers had none but
+    /// the first record has, only the upload bounds them, give or take a producer's clock.
+    pub fn may_reach(&self, since: Timestamp) -> bool {
+        let bound = self.largest_timestamp.known().or_else(|| {
+            let upload = self.uploaded_at.get().saturating_add(PRODUCER_AHEAD_MILLIS);
+            Some(self.first_timestamp.known()?.max(Timestamp::new(upload)))
+        });
+        bound >= Some(since)
     }
 
     pub(super) fn is_possible(&self) -> bool {
@@ -61,8 +82,7 @@ pub(super) struct RetentionScan {
 impl RetentionScan {
     pub(super) fn expires(&mut self, segment: &RemoteSegment) -> bool {
         self.excess_bytes = self.excess_bytes.and_then(|it| it.checked_sub(segment.bytes));
-        let newest = Some(segment.largest_timestamp).filter(|it| it.get() >= 0);
-        self.excess_bytes.is_some() || Some(newest.unwrap_or(segment.uploaded_at)) < self.horizon
+        self.excess_bytes.is_some() || Some(segment.newest_time()) < self.horizon
     }
 }
 

@@ -32,6 +32,24 @@ fn manifest(timestamps: &[i64]) -> Manifest {
 }
 
 #[test]
+fn records_without_a_timestamp_age_from_their_upload_beside_older_ones() {
+    let mut mixed = manifest(&[100]);
+    mixed.segments[0].first_timestamp = Timestamp::NONE;
+    let limits = RetentionLimits { age_max: Some(Duration::from_millis(100)), bytes_max: None };
+    assert_eq!([600, 601].map(|now| mixed.expired(&limits, 0, Timestamp::new(now)).get()), [0, 10]);
+}
+
+#[test]
+fn a_search_reads_a_segment_whose_headers_hid_its_timestamps() {
+    let [untimed, timed] = manifest(&[-1, 100]).segments[..] else { unreachable!() };
+    let hidden = RemoteSegment { first_timestamp: Timestamp::new(100), ..untimed };
+    let reaching = |since| [untimed, timed, hidden].map(|it| it.may_reach(Timestamp::new(since)));
+    assert_eq!(reaching(100), [false, true, true]);
+    assert_eq!(reaching(400), [false, false, true]);
+    assert_eq!(reaching(86_400_000), [false, false, false]);
+}
+
+#[test]
 fn retention_goes_by_age_in_order_and_by_size_never_below_it() {
     let expired = |millis: Option<u64>, bytes_max, local_bytes| {
         let limits = RetentionLimits { age_max: millis.map(Duration::from_millis), bytes_max };

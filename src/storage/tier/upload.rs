@@ -11,7 +11,7 @@ use super::{
 };
 use crate::io::FileName;
 use crate::log::{AbortedTransaction, LeaderEpochs, RemoteIndexer};
-use crate::record::{Batch, Crc32c};
+use crate::record::{Batch, BatchHeader, BatchTime, Crc32c, SECTION_BYTES_MAX, Skimmer};
 use crate::types::{LeaderEpoch, Offset, Position, Timestamp};
 
 #[derive(Debug)]
@@ -82,7 +82,10 @@ impl<'a> GrowingObject<'a> {
     }
 
     fn add(&mut self, batch: &Batch<'_>) -> Result<(), BucketError> {
-        let (header, segment) = (batch.header(), &mut self.segment);
+        let (header, segment) = (&with_stated_time(batch), &mut self.segment);
+        if header.time() != BatchTime::Stated {
+            segment.first_timestamp = Timestamp::NONE;
+        }
         self.indexer.add(header, segment.name.base_offset);
         self.epochs.assign(header.leader_epoch, header.base_offset);
         segment.end_offset = header.next_offset();
@@ -119,6 +122,17 @@ impl<'a> GrowingObject<'a> {
         store.put(&order.keys.segment(name)[1], meta.encode(), Precondition::None)?;
         Ok((self.segment, self.epochs))
     }
+}
+
+/// A batch's header, with the largest timestamp of its records if it understates that.
+fn with_stated_time(batch: &Batch<'_>) -> BatchHeader {
+    let header = *batch.header();
+    if header.time() != BatchTime::Understated {
+        return header;
+    }
+    let records = Skimmer::new(&header, batch.stored_section(), SECTION_BYTES_MAX);
+    let timestamps = records.into_iter().flatten().flatten().map(|record| record.timestamp);
+    BatchHeader { max_timestamp: timestamps.fold(header.max_timestamp, Ord::max), ..header }
 }
 
 /// Writes a segment's two objects.

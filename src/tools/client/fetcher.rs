@@ -347,16 +347,29 @@ pub fn old_format(
     partition: i32,
     position: Offset,
 ) -> Result<Option<u8>, ClientError> {
-    let answer = fetch_now(cluster, topic, Span { topic: 0, partition, position, end: None }, 1)?;
-    let response: FetchResponse<'_> = answer.decode()?;
-    let Some(data) = response.responses.iter().flat_map(|topic| topic.partitions).next() else {
-        return Ok(None);
-    };
-    answer.check(data.error_code, || format!("could not read {}-{partition}", topic.name))?;
-    match BatchHeader::decode(data.records.map_or(&[][..], |records| records.bytes())) {
+    match header_at(cluster, topic, partition, position)? {
         Err(HeaderError::OldFormat(format)) => Ok(Some(format)),
         _ => Ok(None),
     }
+}
+
+/// Reads the header of the first batch that ends after `position`.
+///
+/// # Errors
+///
+/// Fails if the leader does not respond, or refuses the fetch.
+pub fn header_at(
+    cluster: &mut Cluster,
+    topic: &TopicInfo,
+    partition: i32,
+    position: Offset,
+) -> Result<Result<BatchHeader, HeaderError>, ClientError> {
+    let answer = fetch_now(cluster, topic, Span { topic: 0, partition, position, end: None }, 1)?;
+    let response: FetchResponse<'_> = answer.decode()?;
+    let data = response.responses.iter().flat_map(|topic| topic.partitions).next();
+    let code = data.as_ref().map_or(0, |data| data.error_code);
+    answer.check(code, || format!("could not read {}-{partition}", topic.name))?;
+    Ok(BatchHeader::decode(data.and_then(|it| it.records).map_or(&[][..], |it| it.bytes())))
 }
 
 /// Returns the timestamp of the first data batch in `span`, skipping transaction markers and

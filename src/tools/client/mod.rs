@@ -46,7 +46,9 @@ mod waiting;
 pub use self::cluster::{Cluster, OWN_ADDRESS, PartitionInfo, TopicInfo, shared_addresses};
 pub use self::connection::{Answer, Connection};
 pub use self::failure::ClientError;
-pub use self::fetcher::{FetchLimits, Fetcher, Flow, Progress, Span, old_format, timestamps};
+pub use self::fetcher::{
+    FetchLimits, Fetcher, Flow, Progress, Span, header_at, old_format, timestamps,
+};
 pub use self::member::Member;
 pub use self::mismatch::speaks_tls;
 pub use self::notice::silence_notices;

@@ -20,6 +20,12 @@ impl Timestamp {
     /// Marks a record or batch without a timestamp.
     pub const NONE: Self = Self::new(-1);
 
+    /// The time that a value from a record, a batch or an index stands for. As in Kafka, a negative
+    /// value stands for none. Ages are computed only from this result.
+    pub const fn known(self) -> Option<Self> {
+        if self.get() >= 0 { Some(self) } else { None }
+    }
+
     /// Formats the time in UTC, such as `2026-01-31T12:00:00.000Z`.
     pub fn to_rfc3339(self) -> String {
         // A record may have any timestamp, but chrono's years end at 262,142.

@@ -12,6 +12,7 @@ use crate::io::{
     FileHandle, FileName, FreeSpace, MemoryRange, OpenFile, OpenMode,
 };
 use crate::prng::Prng;
+use crate::types::Timestamp;
 
 /// The unit that the device writes atomically.
 const SECTOR_BYTES: usize = 512;
@@ -92,6 +93,7 @@ struct Inode {
     dirty: BTreeMap<usize, History>,
     /// Counts writes, so that a sync can tell which writes preceded it.
     writes: u64,
+    modified: Timestamp,
     /// Set once the simulator has corrupted the file. Turns off the assertion that bytes are never
     /// read while they are being written, because a repair may do exactly that.
     has_rotted: bool,
@@ -211,6 +213,8 @@ pub struct SimDisk {
     /// The current fault rates.
     pub faults: DiskFaults,
     pub counts: DiskCounts,
+    /// The wall clock, from which files get their modification times.
+    pub clock: Timestamp,
     prng: Prng,
 }
 
@@ -228,6 +232,7 @@ impl SimDisk {
             copies_on_write: false,
             faults: DiskFaults::default(),
             counts: DiskCounts::default(),
+            clock: Timestamp::default(),
             prng,
         }
     }
@@ -376,6 +381,7 @@ impl SimDisk {
                 let inode = self.inodes.get_mut(&inode_of(&file)).expect("open");
                 let len = usize::try_from(len).expect("small files");
                 inode.data.resize(len, 0);
+                inode.modified = self.clock;
                 inode.dirty.retain(|index, _| index * SECTOR_BYTES < len);
                 Ok(DiskDone::Done)
             }
@@ -398,6 +404,7 @@ impl SimDisk {
             }
             DiskOp::SyncDirectory { path } => self.names.sync(&path).map(|()| DiskDone::Done),
             DiskOp::List { path } => self.list(&path),
+            DiskOp::Modified { path } => self.modified(&path),
             DiskOp::Lock { path } => self.open(&path, OpenMode::Buffered, true),
             DiskOp::FreeSpace { .. } => {
                 let free_bytes = self.capacity.saturating_sub(self.used());
@@ -407,6 +414,13 @@ impl SimDisk {
                 Ok(DiskDone::Free(FreeSpace { free_bytes, total_bytes, directory }))
             }
         }
+    }
+
+    fn modified(&self, path: &FileName) -> DiskResult {
+        let Some(Node::File(inode)) = self.names.find(path) else {
+            return Err(DiskError::NotFound);
+        };
+        Ok(DiskDone::Modified(self.inodes[&inode].modified))
     }
 
     fn reserve(&self, inode: u64, end: usize) -> Result<(), DiskError> {
@@ -461,7 +475,9 @@ impl SimDisk {
             return Err(DiskError::Full);
         }
         let durable = *mode == OpenMode::DirectSync;
-        self.inodes.get_mut(inode).expect("open").write(position, bytes, durable);
+        let inode = self.inodes.get_mut(inode).expect("open");
+        inode.write(position, bytes, durable);
+        inode.modified = self.clock;
         Ok(DiskDone::Done)
     }
 

@@ -42,8 +42,8 @@ impl TieringHost<'_> {
         };
         let source = match question.ask.as_ref().expect("it is not being read") {
             &TierAsk::Find(target @ TimestampTarget::AtOrAfter(wanted, first)) => {
-                let offset = question.searched.max(first);
-                match remote(SegmentSeek { since: Some(wanted), offset }) {
+                question.searched = question.searched.max(first);
+                match seek_time(wanted, &mut question.searched, remote) {
                     Err(lookup) => return self.await_pages(key, lookup),
                     Ok(Some(segment)) => {
                         question.searched = segment.end_offset;
@@ -189,6 +189,21 @@ impl TieringHost<'_> {
     }
 }
 
+/// The first segment after `searched` that may have a record from `wanted` on. Advances `searched`
+/// over the segments that cannot.
+fn seek_time(
+    wanted: Timestamp,
+    searched: &mut Offset,
+    remote: impl Fn(SegmentSeek) -> Result<Option<RemoteSegment>, PageLookup>,
+) -> Result<Option<RemoteSegment>, PageLookup> {
+    loop {
+        match remote(SegmentSeek { since: Some(wanted), with_untimed: true, offset: *searched })? {
+            Some(segment) if !segment.may_reach(wanted) => *searched = segment.end_offset,
+            found => return Ok(found),
+        }
+    }
+}
+
 /// Turns a search for the largest timestamp into a search by time. The first segment's largest
 /// timestamp may belong to a deleted record: the result is then a search of that segment.
 fn seek_largest(
@@ -205,12 +220,12 @@ fn seek_largest(
     let offset = trimmed.map_or(start, |it| it.end_offset);
     // The overall maximum, or else the newest segments, usually spare the walk through the pages.
     let since = pages.largest_before(question.id, manifest, local_start)?;
-    let top = remote(SegmentSeek { since, offset })?;
+    let top = remote(SegmentSeek::since(since, offset))?;
     let newest = manifest.segments_after(offset).iter().chain(&top);
     let known = newest.filter(|it| it.name.base_offset < local_start);
     *largest = known.map(|it| it.largest_timestamp).fold(*largest, Ord::max);
     while let Some(later) = largest.get().checked_add(1).map(Timestamp::new)
-        && let Some(segment) = remote(SegmentSeek { since: Some(later), offset })?
+        && let Some(segment) = remote(SegmentSeek::since(Some(later), offset))?
     {
         *largest = segment.largest_timestamp;
     }

@@ -582,6 +582,7 @@ impl Log {
     fn append_raw(&mut self, bytes: &[u8], chunks: &mut Chunks) {
         let active = self.active.as_mut().expect("recovery has begun a segment");
         active.size = active.size.plus(bytes.len() as u64);
+        active.seen.untimed = super::Untimed::Unknown;
         self.tail.append_raw(bytes, chunks);
     }
 

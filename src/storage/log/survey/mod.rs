@@ -341,7 +341,7 @@ impl LogSurvey {
         let is_strict = self.leftovers == Leftovers::Nothing;
         if is_relied_on {
             self.is_recognized |= self.is_named_timestamp(header.max_timestamp);
-            self.has_timestamps |= is_first && header.max_timestamp.get() >= 0;
+            self.has_timestamps |= is_first && header.max_timestamp.known().is_some();
             self.is_recognized |= self.is_unrecognized() && self.has_logged_header(at, batch);
         }
         // After a crash, compare only the first batch with the write-ahead log. Later batches may

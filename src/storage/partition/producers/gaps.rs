@@ -156,7 +156,7 @@ mod tests {
 
     fn may_close(producers: &mut Producers, epoch: i16, sequence: i32, seconds: u64) -> bool {
         let header = header(epoch, sequence, 10, 0);
-        assert_eq!(producers.check(&header), SequenceCheck::OutOfOrder);
+        assert_eq!(producers.check(&header, false), SequenceCheck::OutOfOrder);
         producers.awaits_earlier_batch(&header, None, at(seconds))
     }
 
@@ -189,7 +189,11 @@ mod tests {
             [(101, SequenceCheck::OutOfOrder), (161, SequenceCheck::Append)]
         {
             producers.expire(at(seconds), Duration::from_secs(100));
-            assert_eq!(producers.check(&header(0, 20, 10, 0)), later_batch, "at {seconds} s");
+            assert_eq!(
+                producers.check(&header(0, 20, 10, 0), false),
+                later_batch,
+                "at {seconds} s"
+            );
         }
     }
 
@@ -235,12 +239,12 @@ mod tests {
             let mut producers = Producers::default();
             producers.refused(&first, at(refused_at));
             for in_flight in [&second, &third] {
-                assert_eq!(producers.check(in_flight), SequenceCheck::OutOfOrder);
+                assert_eq!(producers.check(in_flight, false), SequenceCheck::OutOfOrder);
                 assert!(producers.awaits_earlier_batch(in_flight, terms, at(8)));
             }
-            assert_eq!(producers.check(&first), SequenceCheck::Append);
-            assert_eq!(producers.check(&second), second_again);
-            assert_eq!(producers.check(&third), SequenceCheck::OutOfOrder);
+            assert_eq!(producers.check(&first, false), SequenceCheck::Append);
+            assert_eq!(producers.check(&second, false), second_again);
+            assert_eq!(producers.check(&third, false), SequenceCheck::OutOfOrder);
         }
     }
 

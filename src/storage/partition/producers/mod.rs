@@ -3,9 +3,11 @@
 
 mod gaps;
 mod resets;
+mod retries;
 mod snapshot;
 mod transactions;
 
+use core::num::NonZeroU32;
 use core::time::Duration;
 use std::collections::VecDeque;
 
@@ -41,8 +43,12 @@ pub struct ProducerBatch {
     pub last_sequence: i32,
     /// The offset of its last record.
     pub last_offset: Offset,
-    /// Its largest timestamp.
+    /// Its largest timestamp, or -1 if that is not known.
     pub timestamp: Timestamp,
+    /// Its checksum. No checkpoint or snapshot has that, nor the next field.
+    pub checksum: Option<NonZeroU32>,
+    /// Set if its transaction is known to be committed.
+    pub is_committed: bool,
 }
 
 impl ProducerBatch {
@@ -53,6 +59,8 @@ impl ProducerBatch {
             last_sequence: header.last_sequence(),
             last_offset: header.last_offset(),
             timestamp: header.max_timestamp,
+            checksum: NonZeroU32::new(header.crc),
+            is_committed: false,
         }
     }
 
@@ -112,6 +120,9 @@ pub enum SequenceCheck {
     Duplicate(ProducerBatch),
     /// The sequence has a gap, or a new epoch does not begin with 0.
     OutOfOrder,
+    /// The batch has the sequence of an ended transaction's batch, and can be neither appended nor
+    /// taken for a retry.
+    Reused,
     /// The producer has already written with a newer epoch.
     OldEpoch,
     /// The batch would open a transaction that the coordinator has not confirmed.
@@ -161,10 +172,11 @@ impl Producers {
         entries
     }
 
-    /// Checks a batch's epoch, sequence and transaction state.
-    pub fn check(&self, header: &BatchHeader) -> SequenceCheck {
+    /// Checks a batch's epoch, sequence and transaction state. `has_append_time` is set if the topic
+    /// uses `LogAppendTime`.
+    pub fn check(&self, header: &BatchHeader, has_append_time: bool) -> SequenceCheck {
         let entry = self.entries.get(&header.producer_id);
-        match self.check_sequence(header, entry) {
+        match self.check_sequence(header, entry, has_append_time) {
             SequenceCheck::Append if header.attributes.is_transactional() => {
                 self.check_transactional(header, entry)
             }
@@ -183,7 +195,12 @@ impl Producers {
     }
 
     #[inline]
-    fn check_sequence(&self, header: &BatchHeader, entry: Option<&ProducerEntry>) -> SequenceCheck {
+    fn check_sequence(
+        &self,
+        header: &BatchHeader,
+        entry: Option<&ProducerEntry>,
+        has_append_time: bool,
+    ) -> SequenceCheck {
         let Some(entry) = entry else { return self.check_first(header) };
         if header.producer_epoch < entry.epoch {
             return SequenceCheck::OldEpoch;
@@ -195,16 +212,9 @@ impl Producers {
             let begins = header.base_sequence == 0;
             return if begins { SequenceCheck::Append } else { SequenceCheck::OutOfOrder };
         }
-        let (first, last) = (header.base_sequence, header.last_sequence());
-        let same =
-            |batch: &&ProducerBatch| batch.first_sequence == first && batch.last_sequence == last;
-        if let Some(duplicate) = entry.batches.iter().find(same) {
-            return SequenceCheck::Duplicate(*duplicate);
-        }
-        match entry.batches.last() {
-            Some(newest) if follows(newest.last_sequence, first) => SequenceCheck::Append,
-            Some(_) => SequenceCheck::OutOfOrder,
-            None if entry.starts_at_zero && first != 0 => SequenceCheck::OutOfOrder,
+        match entry.check_against_batches(header, has_append_time) {
+            Some(check) => check,
+            None if entry.starts_at_zero && header.base_sequence != 0 => SequenceCheck::OutOfOrder,
             // No sequence is known, as when a transaction marker recreates an expired producer's
             // entry. Treat the producer as new.
             None => self.check_first(header),
@@ -509,27 +519,27 @@ mod tests {
         let mut producers = Producers::default();
         for batch in 0..7 {
             let header = header(0, batch * 10, 10, i64::from(batch) * 10);
-            assert_eq!(producers.check(&header), SequenceCheck::Append);
+            assert_eq!(producers.check(&header, false), SequenceCheck::Append);
             producers.appended(&header, &[], at(2));
         }
-        let SequenceCheck::Duplicate(found) = producers.check(&header(0, 20, 10, 0)) else {
+        let SequenceCheck::Duplicate(found) = producers.check(&header(0, 20, 10, 0), false) else {
             panic!("the fifth last batch is remembered")
         };
         assert_eq!((found.base_offset().get(), found.last_offset.get()), (20, 29));
-        assert_eq!(producers.check(&header(0, 10, 10, 0)), SequenceCheck::OutOfOrder);
-        assert_eq!(producers.check(&header(0, 20, 5, 0)), SequenceCheck::OutOfOrder);
-        assert_eq!(producers.check(&header(0, 71, 1, 0)), SequenceCheck::OutOfOrder);
-        assert_eq!(producers.check(&header(0, 70, 1, 0)), SequenceCheck::Append);
+        assert_eq!(producers.check(&header(0, 10, 10, 0), false), SequenceCheck::OutOfOrder);
+        assert_eq!(producers.check(&header(0, 20, 5, 0), false), SequenceCheck::OutOfOrder);
+        assert_eq!(producers.check(&header(0, 71, 1, 0), false), SequenceCheck::OutOfOrder);
+        assert_eq!(producers.check(&header(0, 70, 1, 0), false), SequenceCheck::Append);
     }
 
     #[test]
     fn a_new_epoch_begins_with_zero_and_fences_the_old() {
         let mut producers = Producers::default();
         producers.appended(&header(3, 0, 1, 0), &[], at(2));
-        assert_eq!(producers.check(&header(4, 1, 1, 1)), SequenceCheck::OutOfOrder);
-        assert_eq!(producers.check(&header(4, 0, 1, 1)), SequenceCheck::Append);
+        assert_eq!(producers.check(&header(4, 1, 1, 1), false), SequenceCheck::OutOfOrder);
+        assert_eq!(producers.check(&header(4, 0, 1, 1), false), SequenceCheck::Append);
         producers.appended(&header(4, 0, 1, 1), &[], at(2));
-        assert_eq!(producers.check(&header(3, 1, 1, 2)), SequenceCheck::OldEpoch);
+        assert_eq!(producers.check(&header(3, 1, 1, 2), false), SequenceCheck::OldEpoch);
     }
 
     #[test]
@@ -539,20 +549,20 @@ mod tests {
         assert_eq!(wrapping.last_sequence(), 1);
         producers.appended(&wrapping, &[], at(2));
         assert_eq!(
-            producers.check(&wrapping),
+            producers.check(&wrapping, false),
             SequenceCheck::Duplicate(ProducerBatch::of(&wrapping))
         );
         assert_eq!(ProducerBatch::of(&wrapping).base_offset().get(), 100);
-        assert_eq!(producers.check(&header(0, 2, 1, 104)), SequenceCheck::Append);
+        assert_eq!(producers.check(&header(0, 2, 1, 104), false), SequenceCheck::Append);
         let mut at_end = Producers::default();
         at_end.appended(&header(0, i32::MAX, 1, 0), &[], at(2));
-        assert_eq!(at_end.check(&header(0, 0, 1, 1)), SequenceCheck::Append);
+        assert_eq!(at_end.check(&header(0, 0, 1, 1), false), SequenceCheck::Append);
     }
 
     #[test]
     fn an_unknown_producer_may_begin_anywhere_and_a_silent_one_is_forgotten() {
         let mut producers = Producers::default();
-        assert_eq!(producers.check(&header(0, 77, 1, 0)), SequenceCheck::Append);
+        assert_eq!(producers.check(&header(0, 77, 1, 0), false), SequenceCheck::Append);
         producers.appended(&header(0, 77, 1, 0), &[], at(2));
         producers.expire(at(6), Duration::from_secs(5));
         assert_eq!(producers.len(), 1);
@@ -566,21 +576,25 @@ mod tests {
     fn what_follows_a_refused_first_batch_waits_for_it() {
         let mut producers = Producers::default();
         producers.refused(&header(3, 0, 2, 0), at(1));
-        assert_eq!(producers.check(&header(3, 2, 1, 0)), SequenceCheck::OutOfOrder);
-        assert_eq!(producers.check(&header(4, 2, 1, 0)), SequenceCheck::Append, "it has moved on");
-        assert_eq!(producers.check(&header(3, 0, 2, 0)), SequenceCheck::Append);
+        assert_eq!(producers.check(&header(3, 2, 1, 0), false), SequenceCheck::OutOfOrder);
+        assert_eq!(
+            producers.check(&header(4, 2, 1, 0), false),
+            SequenceCheck::Append,
+            "it has moved on"
+        );
+        assert_eq!(producers.check(&header(3, 0, 2, 0), false), SequenceCheck::Append);
         producers.appended(&header(3, 0, 2, 0), &[], at(2));
-        assert_eq!(producers.check(&header(3, 2, 1, 2)), SequenceCheck::Append);
+        assert_eq!(producers.check(&header(3, 2, 1, 2), false), SequenceCheck::Append);
         assert!(producers.refused.is_empty());
         // An expired producer resumes in the middle of its sequence.
         let other =
             |first| BatchHeader { producer_id: ProducerId::new(5), ..header(0, first, 2, 0) };
         producers.refused(&other(10), at(1));
-        assert_eq!(producers.check(&other(12)), SequenceCheck::OutOfOrder);
-        assert_eq!(producers.check(&other(10)), SequenceCheck::Append);
-        assert_eq!(producers.check(&other(8)), SequenceCheck::Append, "it failed elsewhere");
+        assert_eq!(producers.check(&other(12), false), SequenceCheck::OutOfOrder);
+        assert_eq!(producers.check(&other(10), false), SequenceCheck::Append);
+        assert_eq!(producers.check(&other(8), false), SequenceCheck::Append, "it failed elsewhere");
         producers.expire(at(301), Duration::from_secs(1000));
-        assert_eq!(producers.check(&other(12)), SequenceCheck::Append, "it was given up");
+        assert_eq!(producers.check(&other(12), false), SequenceCheck::Append, "it was given up");
         for id in 0..2 * REFUSED_MAX as i64 {
             let made_up = BatchHeader { producer_id: ProducerId::new(id), ..header(0, 0, 1, 0) };
             producers.refused(&made_up, at(400));
@@ -600,7 +614,7 @@ mod tests {
             );
             producers.expire(at(1000 + batch as u64), Duration::from_secs(5));
         }
-        let last = producers.check(&header(0, 9, 1, 0));
+        let last = producers.check(&header(0, 9, 1, 0), false);
         assert!(matches!(last, SequenceCheck::Duplicate(_)), "{last:?}");
     }
 
@@ -646,6 +660,6 @@ mod tests {
         producers.appended(&header(0, 10, 1, 16), &[], at(1));
         producers.truncate(Offset::new(16), Producers::default(), at(2));
         let duplicate = SequenceCheck::Duplicate(ProducerBatch::of(&uploaded));
-        assert_eq!(producers.check(&uploaded), duplicate);
+        assert_eq!(producers.check(&uploaded, false), duplicate);
     }
 }

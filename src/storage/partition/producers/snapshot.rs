@@ -73,7 +73,15 @@ fn entry(rest: &mut &[u8], now: Now) -> Option<ProducerEntry> {
     let timestamp = Timestamp::new(i64::from_be_bytes(take(rest)?));
     let coordinator_epoch = i32::from_be_bytes(take(rest)?);
     let first_offset = Offset::new(i64::from_be_bytes(take(rest)?));
-    let last = ProducerBatch { first_sequence, last_sequence, last_offset, timestamp };
+    // After a marker, the timestamp is that of the marker, or of a later transaction's batch.
+    let last = ProducerBatch {
+        first_sequence,
+        last_sequence,
+        last_offset,
+        timestamp: if coordinator_epoch < 0 { timestamp } else { Timestamp::NONE },
+        checksum: None,
+        is_committed: false,
+    };
     Some(ProducerEntry {
         epoch,
         last_timestamp: timestamp,
@@ -106,8 +114,11 @@ mod tests {
             last_sequence: 2 * number + 1,
             last_offset: Offset::new(i64::from(10 * number + 1)),
             timestamp: Timestamp::new(0),
+            checksum: None,
+            is_committed: false,
         };
         let mut written = entry(&mut &[0; 38][..], now).unwrap();
+        written.coordinator_epoch = -1;
         written.batches = (0..5).map(batch).collect();
         let mut producers = Producers::default();
         producers.restore(id, written).unwrap();

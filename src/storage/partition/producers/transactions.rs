@@ -116,6 +116,9 @@ impl PartitionTransactions {
         entry.last_marker_offset = Some(offset);
         let first_offset = entry.transaction_first_offset.take()?;
         self.open.remove(&first_offset);
+        for batch in entry.batches.iter_mut().filter(|it| it.last_offset >= first_offset) {
+            batch.is_committed = marker.committed;
+        }
         self.add_ended(EndedTransaction { first_offset, marker_offset: offset });
         let last_stable_offset = self.open.keys().next().copied().unwrap_or(offset.plus(1));
         let aborted = AbortedTransaction {
@@ -262,8 +265,10 @@ impl Producers {
             return false;
         }
         let entry = self.entries.get(&header.producer_id);
+        // An append time can only make a batch look like other records here, which asks once too
+        // often.
         matches!(
-            self.check_sequence(header, entry),
+            self.check_sequence(header, entry, false),
             SequenceCheck::Append | SequenceCheck::OutOfOrder
         ) && self.check_transactional(header, entry) == SequenceCheck::NotInTransaction
     }
@@ -358,13 +363,13 @@ mod tests {
     fn a_late_marker_does_not_end_the_next_transaction() {
         let mut producers = Producers::default();
         producers.appended(&data(9, 4, 0, 0), &[], at(0));
-        assert_eq!(producers.check(&header(4, 1, 1, 1)), SequenceCheck::TransactionOpen);
+        assert_eq!(producers.check(&header(4, 1, 1, 1), false), SequenceCheck::TransactionOpen);
         assert!(end(&mut producers, abort(9, 5, 2), 1).is_some());
         assert!(end(&mut producers, abort(9, 5, 2), 2).is_none(), "repeated after a restart");
-        assert_eq!(producers.check(&data(9, 4, 1, 3)), SequenceCheck::OldEpoch);
+        assert_eq!(producers.check(&data(9, 4, 1, 3), false), SequenceCheck::OldEpoch);
         let guard = producers.begin_verification(ProducerId::new(9), ProducerEpoch::new(5));
         producers.verified(guard, false);
-        assert_eq!(producers.check(&data(9, 5, 1, 3)), SequenceCheck::OutOfOrder);
+        assert_eq!(producers.check(&data(9, 5, 1, 3), false), SequenceCheck::OutOfOrder);
         producers.appended(&data(9, 5, 0, 3), &[], at(0));
         for late in [abort(9, 5, 2), abort(9, 4, 1)] {
             assert_eq!(
@@ -386,7 +391,7 @@ mod tests {
             let later = producers.begin_verification(batch.producer_id, batch.producer_epoch);
             producers.verified(guard, version == 2);
             producers.abandon_verification(later);
-            assert_eq!(producers.check(&batch), check);
+            assert_eq!(producers.check(&batch, false), check);
         }
     }
 
@@ -397,8 +402,8 @@ mod tests {
         let guard = producers.begin_verification(batch.producer_id, batch.producer_epoch);
         producers.verified(guard, false);
         producers.refused(&batch, at(0));
-        assert_eq!(producers.check(&data(9, 5, 25, 1)), SequenceCheck::OutOfOrder);
-        assert_eq!(producers.check(&batch), SequenceCheck::Append);
+        assert_eq!(producers.check(&data(9, 5, 25, 1), false), SequenceCheck::OutOfOrder);
+        assert_eq!(producers.check(&batch, false), SequenceCheck::Append);
     }
 
     #[test]

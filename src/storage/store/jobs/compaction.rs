@@ -122,7 +122,7 @@ impl Partition {
         let mut dirty = self.log.compactable().filter(|it| it.end_offset > self.first_dirty_offset);
         dirty.find_map(|segment| {
             let first = Some(Lack::First(segment.base_offset));
-            let largest = segment.largest_timestamp(Some(horizon)).err();
+            let largest = segment.newest_time(Some(horizon)).err();
             largest.or(first.filter(|_| is_bounded && segment.first_timestamp.is_none()))
         })
     }
@@ -157,18 +157,19 @@ impl Dirt {
         // record after the compacted segments, so that the log always ends with a batch.
         for segment in partition.log.compactable().take_while(|it| it.end_offset < visible) {
             let dirty = segment.end_offset > partition.first_dirty_offset;
-            let largest = segment.largest_timestamp(Some(young));
+            let largest = segment.newest_time(Some(young));
             all.segments += 1;
             all.bytes += segment.size.get();
             if dirty {
                 all.dirty_bytes += segment.size.get();
-                // A segment's compaction lag counts from its first batch.
-                all.is_late |= matches!(segment.first_timestamp, Some(Some(first)) if first < late);
+                // A segment's compaction lag counts from its first batch, if that has a time.
+                let first = segment.first_timestamp.and_then(|it| it.or(largest.ok().flatten()));
+                all.is_late |= first.is_some_and(|first| first < late);
             }
             match largest {
                 _ if !dirty || lag_min == Duration::ZERO => dirt = all,
                 Ok(Some(largest)) if largest < young => dirt = all,
-                // A segment without timestamps is as old as the next one.
+                // A segment without records is as old as the next one.
                 Ok(None) => {}
                 _ => break,
             }

@@ -5,8 +5,10 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use crate::config::{CleanupSettings, TierMode};
-use crate::io::{DiskOp, DiskResult};
-use crate::log::{Expired, Lack, Load, RetentionLimits, SegmentScan};
+use crate::io::{DiskDone, DiskOp, DiskResult};
+use crate::log::{
+    Expired, FileKind, Lack, Load, ReadError, RetentionLimits, SeenTimes, SegmentScan, file_name,
+};
 use crate::partition::Partition;
 use crate::planted::{Bug, planted};
 use crate::record::Batches;
@@ -14,7 +16,7 @@ use crate::store::output::{JobOutput, Outputs};
 use crate::store::table::{Claim, PartitionTable, StoredPartition};
 use crate::store::{Owner, StoreConfig};
 use crate::trace::Event;
-use crate::types::{Instant, Now, Offset, Timestamp, TopicPartition};
+use crate::types::{Instant, Now, Offset, TopicPartition};
 
 /// Maximum partitions checked for retention in one event loop turn.
 pub(crate) const LOOKS_PER_TURN: usize = 1000;
@@ -26,8 +28,9 @@ const FIRST_LOOK: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 enum Question {
     Times(Load),
-    Batches { base: Offset, scan: SegmentScan, largest: Option<(Timestamp, Offset)> },
+    Batches { base: Offset, scan: SegmentScan, seen: SeenTimes },
     First { base: Offset, scan: SegmentScan },
+    Modified(Offset),
 }
 
 #[derive(Debug)]
@@ -64,7 +67,9 @@ pub(crate) fn find_expired(partition: &Partition, now: Now) -> (Option<Expired>,
         visible = visible.min(partition.tier.extent.uploaded_end);
     }
     let expired = partition.log.expired(&limits, now.trusted, visible);
-    let is_due = expired.lack.is_none() && expired.start_offset > partition.log.start_offset();
+    // A full disk may refuse to seal a segment, so the earlier ones must not wait for that.
+    let is_due = matches!(expired.lack, None | Some(Lack::Seal))
+        && expired.start_offset > partition.log.start_offset();
     let lack = expired.lack.or(lack);
     (is_due.then_some(expired), lack)
 }
@@ -82,13 +87,14 @@ pub(crate) fn tiering_lack(partition: &Partition, now: Now) -> Option<Lack> {
     })
 }
 
-/// Whether the active segment must be sealed because all its records are deleted. If the leader or
-/// DeleteRecords has moved the log start, retention finds nothing due, and the segment would stay
-/// for ever (KAFKA-17020 for tiered topics).
-pub(crate) fn has_spent_segment(partition: &StoredPartition) -> bool {
+/// Whether the active segment must be sealed, because no append would end it in time.
+pub(crate) fn must_seal(partition: &StoredPartition, lack: Option<Lack>, now: Now) -> bool {
     let log = &partition.log;
+    // If the leader or DeleteRecords has moved the log start, retention finds nothing due, and the
+    // segment would stay for ever (KAFKA-17020 for tiered topics).
     let is_spent = log.start_offset() == log.end_offset() && log.end().position.get() > 0;
-    is_spent && !partition.has_claim(Claim::Truncation)
+    let has_aged = log.has_aged_untimed(partition.settings.log.segment_age_max, now.timestamp);
+    (is_spent || has_aged || lack == Some(Lack::Seal)) && !partition.has_claim(Claim::Truncation)
 }
 
 impl Retention {
@@ -150,8 +156,9 @@ impl Retention {
             }
             Lack::Batches(base) => {
                 let Some(scan) = partition.log.scan(base) else { return };
-                let Some(op) = scan.ask() else { return partition.log.verified(base, None) };
-                (Question::Batches { base, scan, largest: None }, op)
+                let seen = SeenTimes::default();
+                let Some(op) = scan.ask() else { return partition.log.verified(base, seen) };
+                (Question::Batches { base, scan, seen }, op)
             }
             Lack::First(base) => {
                 let Some(scan) = partition.log.scan(base) else { return };
@@ -160,6 +167,12 @@ impl Retention {
                 };
                 (Question::First { base, scan }, op)
             }
+            // While a job has the segments, their files may have other names.
+            Lack::Modified(base) if !partition.log.is_claimed() => {
+                let path = partition.log.directory().join(&file_name(base, FileKind::Log));
+                (Question::Modified(base), DiskOp::Modified { path })
+            }
+            Lack::Modified(_) | Lack::Seal => return,
         };
         let (id, layout) = (partition.id, partition.log.layout());
         self.ask(slot, Asking { id, layout, question }, op, out);
@@ -196,29 +209,27 @@ impl Retention {
                 out.ask(JobOutput::Loaded(slot, load));
                 failed
             }
-            Question::Batches { base, mut scan, mut largest } => match scan.completed(result) {
+            Question::Batches { base, mut scan, mut seen } => match scan.completed(result) {
                 Ok(bytes) => {
-                    for batch in Batches::new(bytes.as_deref().unwrap_or(&[])) {
-                        let header = batch.header();
-                        let newest = largest.is_none_or(|(most, _)| header.max_timestamp > most);
-                        if newest && header.max_timestamp.get() >= 0 {
-                            largest = Some((header.max_timestamp, header.last_offset()));
-                        }
-                    }
+                    Batches::new(bytes.as_deref().unwrap_or(&[]))
+                        .for_each(|it| seen.see(it.header()));
                     if let Some(op) = scan.ask() {
-                        let question = Question::Batches { base, scan, largest };
+                        let question = Question::Batches { base, scan, seen };
                         self.ask(slot, Asking { id, layout, question }, op, out);
                         return false;
                     }
-                    log.verified(base, largest);
+                    log.verified(base, seen);
                     None
                 }
                 Err(error) => Some(error),
             },
             Question::First { base, mut scan } => match scan.completed(result) {
                 Ok(Some(bytes)) => {
-                    let first = Batches::new(&bytes).next().map(|it| it.header().max_timestamp);
-                    log.set_first_timestamp(base, first.filter(|first| first.get() >= 0));
+                    let first = Batches::new(&bytes).next();
+                    log.set_first_timestamp(
+                        base,
+                        first.and_then(|it| it.header().max_timestamp.known()),
+                    );
                     None
                 }
                 Ok(None) => {
@@ -228,6 +239,14 @@ impl Retention {
                     return false;
                 }
                 Err(error) => Some(error),
+            },
+            Question::Modified(base) => match result {
+                Ok(DiskDone::Modified(time)) => {
+                    log.set_modified(base, time);
+                    None
+                }
+                Ok(done) => unreachable!("a modification time was answered by {done:?}"),
+                Err(error) => Some(ReadError::Disk(error)),
             },
         };
         let Some(error) = failed else { return true };

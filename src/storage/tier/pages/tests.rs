@@ -224,7 +224,7 @@ fn lookups_retention_and_trims_agree_with_a_flat_manifest_and_leave_no_object() 
                 assert_eq!(paged, flat, "seed {seed}");
             }
             for since in [None, None, Some(Timestamp::new(below(now + 30)))] {
-                let seek = SegmentSeek { since, offset: Offset::new(below(it.flat.end.get())) };
+                let seek = SegmentSeek::since(since, Offset::new(below(it.flat.end.get())));
                 assert_eq!(it.find(cache, seek), seek.first_in(&it.flat.segments), "seed {seed}");
             }
             let named = 1 + 2 * it.flat.segments.len() + it.pages().len();

@@ -16,16 +16,23 @@ const FOUND_MAX: usize = 32;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct SegmentSeek {
     pub since: Option<Timestamp>,
+    /// Also selects the segments without a largest timestamp.
+    pub with_untimed: bool,
     pub offset: Offset,
 }
 
 impl SegmentSeek {
     pub fn after(offset: Offset) -> Self {
-        Self { since: None, offset }
+        Self::since(None, offset)
+    }
+
+    pub fn since(since: Option<Timestamp>, offset: Offset) -> Self {
+        Self { since, with_untimed: false, offset }
     }
 
     pub(super) fn selects(self, end: Offset, largest_timestamp: Timestamp) -> bool {
-        end > self.offset && Some(largest_timestamp) >= self.since
+        let is_untimed = self.with_untimed && largest_timestamp.known().is_none();
+        end > self.offset && (is_untimed || Some(largest_timestamp) >= self.since)
     }
 
     pub(super) fn first_in(self, segments: &[RemoteSegment]) -> Option<RemoteSegment> {

@@ -118,7 +118,10 @@ impl Follower {
 
     fn knows(&self, producer: i64) -> bool {
         let header = BatchHeader::decode(&foreign(0, producer, 0)).unwrap();
-        matches!(self.store.partition(0).producers.check(&header), SequenceCheck::Duplicate(_))
+        matches!(
+            self.store.partition(0).producers.check(&header, false),
+            SequenceCheck::Duplicate(_)
+        )
     }
 
     /// Cuts the power after a few disk requests, sometimes during a checkpoint.

@@ -3,6 +3,7 @@
 
 mod copies;
 mod scrubbing;
+mod untimed;
 
 use super::*;
 use crate::io::DiskDone;
