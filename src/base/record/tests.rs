@@ -556,13 +556,45 @@ fn a_wrong_maximum_timestamp_is_corrected_as_by_kafka() {
         let compression = Compression::new(codec);
         let options = BatchOptions { compression, ..BatchOptions::default() };
         let batch = build(options, &[keyed(NOW), keyed(NOW + 5)]);
-        let wrong = patched(&batch, 35, &(NOW - 50).to_be_bytes());
+        let wrong = patched(&batch, 35, &(NOW + 2).to_be_bytes());
         let rules = Rules { validation, ..rules() };
         let header = check(&wrong, &rules).unwrap();
         let expected = if corrected { &batch } else { &wrong };
         assert_eq!(&header.encode()[..], &expected[..HEADER_BYTES]);
         let append_time = Rules { timestamps: TimestampRule::LogAppendTime, ..rules };
         assert_eq!(&check(&wrong, &append_time).unwrap().encode()[..], &wrong[..HEADER_BYTES]);
+    }
+}
+
+/// Sarama up to 1.45.0 leaves the maximum timestamp at -1.
+#[test]
+fn a_header_that_understates_its_time_is_corrected_under_any_validation() {
+    let cases = Codec::ALL.into_iter().flat_map(|codec| [-1, 0, NOW - 50].map(|it| (codec, it)));
+    for (codec, stated) in cases {
+        let options = BatchOptions { compression: Compression::new(codec), ..Default::default() };
+        let batch = build(options, &[keyed(NOW), keyed(NOW + 5)]);
+        let wrong = patched(&batch, 35, &stated.to_be_bytes());
+        assert_eq!(BatchHeader::decode(&wrong).unwrap().time(), BatchTime::Understated);
+        let header = check(&wrong, &Rules { validation: Validation::HeaderOnly, ..rules() });
+        assert_eq!(&header.unwrap().encode()[..], &batch[..HEADER_BYTES]);
+    }
+}
+
+/// The small batch is decompressed in one piece, and the large one is streamed.
+#[test]
+fn a_cut_or_extended_batch_is_refused_in_any_codec_and_size() {
+    let rules = Rules { bytes_max: 1 << 24, section_bytes_max: 1 << 24, ..rules() };
+    for (codec, count) in Codec::ALL.into_iter().flat_map(|codec| [(codec, 2), (codec, 6)]) {
+        let record = Owned { value: Some(vec![7; 200_000]), ..keyed(NOW) };
+        let options = BatchOptions { compression: Compression::new(codec), ..Default::default() };
+        let batch = build(options, &vec![record; count]);
+        assert_eq!(check(&batch, &rules).map(|it| it.record_count), Ok(count as i32));
+        let section = &batch[HEADER_BYTES..];
+        let cuts = [0, 1, section.len() / 2, section.len() - 1].map(|len| section[..len].to_vec());
+        for broken in cuts.into_iter().chain([[section, &[1]].concat()]) {
+            let broken = patched(&with_section(count as i32, &broken), 22, &[codec.id()]);
+            assert!(check(&broken, &rules).is_err(), "{codec} {count} {}", broken.len());
+        }
     }
 }
 

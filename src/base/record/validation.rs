@@ -15,8 +15,8 @@ use super::header::HEADER_BYTES;
 use super::schema_ids::{SchemaRules, SchemaScreen};
 use super::walk::{self, Walk};
 use super::{
-    Batch, BatchHeader, Codec, DecompressError, HeaderError, RecordError, Skimmer, TimestampType,
-    skimming,
+    Batch, BatchHeader, BatchTime, Codec, DecompressError, HeaderError, RecordError, Skimmer,
+    TimestampType, decompress, skimming,
 };
 use crate::types::Timestamp;
 
@@ -26,13 +26,17 @@ const RECORD_BYTES_MIN: usize = 7;
 /// Maximum uncompressed size of a batch's records. Consumers could not hold more in memory.
 pub const SECTION_BYTES_MAX: usize = 1 << 30;
 
+/// Records up to this size are decompressed in one piece. That needs no window and no copy, and they
+/// then take the fast pass of uncompressed batches. It covers librdkafka's default batches of 1 MB.
+const WHOLE_BYTES_MAX: usize = 1 << 20;
+
 /// The validation rules that follow from the topic's settings and the request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Rules {
     /// `max.message.bytes`: the largest batch, header included.
     pub bytes_max: usize,
     /// Maximum decompressed size of the records; checked only if validation decompresses the batch.
-    /// Decompression is streamed, so this is not the amount of memory used.
+    /// Large batches are streamed, so this is not the amount of memory used.
     pub section_bytes_max: usize,
     /// `max.decompressed.message.bytes`: the largest record of a compressed batch. As in Kafka, it
     /// does not limit uncompressed batches.
@@ -51,10 +55,11 @@ pub struct Rules {
 }
 
 impl Rules {
-    /// Whether validation decompresses compressed batches: for full validation, or to check that
-    /// every record has a key or is small enough.
-    pub fn looks_into_compressed(&self) -> bool {
+    /// Whether validation decompresses a compressed batch: for full validation, to find its time, or
+    /// to check that every record has a key or is small enough.
+    pub fn looks_into(&self, header: &BatchHeader) -> bool {
         self.validation == Validation::Full
+            || header.time() != BatchTime::Stated
             || self.keys_required
             || self.record_bytes_max < SECTION_BYTES_MAX
     }
@@ -88,7 +93,7 @@ impl TimestampRule {
 /// by record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Validation {
-    /// Checks only the header, unless the topic has rules for single records.
+    /// Checks only the header, unless that states no time or the topic has rules for single records.
     HeaderOnly,
     /// Decompresses the batch and checks every record.
     Full,
@@ -228,19 +233,8 @@ fn validate_batch<'a>(
         return Err(Invalid::LinkedBlocks);
     }
     let walk = match codec {
-        Codec::None => match schemas {
-            None => walk::walk(stored_section, header.record_count, header.base_timestamp, &mut ())
-                .map_err(Invalid::Record)?,
-            Some(schemas) => match schemas.0 {
-                [None, None] => screened::<false, false>(&batch, schemas)?,
-                [None, Some(_)] => screened::<false, true>(&batch, schemas)?,
-                [Some(_), None] => screened::<true, false>(&batch, schemas)?,
-                [Some(_), Some(_)] => screened::<true, true>(&batch, schemas)?,
-            },
-        },
-        _ if rules.looks_into_compressed() => {
-            skimming::walk(header, stored_section, rules, schemas)?
-        }
+        Codec::None => walk_plain(header, stored_section, schemas)?,
+        _ if rules.looks_into(header) => walk_compressed(&batch, codec, rules, schemas)?,
         _ if rules.timestamps.allows(header.max_timestamp.get(), rules.now) => {
             return Ok(Validated { header: *header, stored_section });
         }
@@ -255,15 +249,55 @@ fn validate_batch<'a>(
     Ok(Validated { header, stored_section })
 }
 
+#[inline(always)]
+fn walk_plain(
+    header: &BatchHeader,
+    section: &[u8],
+    schemas: Option<&SchemaRules<'_>>,
+) -> Result<Walk, Invalid> {
+    let (count, base) = (header.record_count, header.base_timestamp);
+    let Some(schemas) = schemas else {
+        return walk::walk(section, count, base, &mut ()).map_err(Invalid::Record);
+    };
+    match schemas.0 {
+        [None, None] => screened::<false, false>(section, count, base, schemas),
+        [None, Some(_)] => screened::<false, true>(section, count, base, schemas),
+        [Some(_), None] => screened::<true, false>(section, count, base, schemas),
+        [Some(_), Some(_)] => screened::<true, true>(section, count, base, schemas),
+    }
+}
+
+#[inline(never)]
+fn walk_compressed(
+    batch: &Batch<'_>,
+    codec: Codec,
+    rules: &Rules,
+    schemas: Option<&SchemaRules<'_>>,
+) -> Result<Walk, Invalid> {
+    let (header, stored) = (batch.header(), batch.stored_section());
+    // The fast pass does not measure records, but none is larger than all of them.
+    let bytes_max = WHOLE_BYTES_MAX.min(rules.section_bytes_max).min(rules.record_bytes_max);
+    if stored.len() <= bytes_max {
+        let mut section = Vec::new();
+        match decompress(codec, stored, bytes_max, &mut section) {
+            Ok(()) => return walk_plain(header, &section, schemas),
+            Err(DecompressError::TooLarge) if bytes_max < rules.section_bytes_max => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    skimming::walk(header, stored, rules, schemas)
+}
+
 #[inline(never)]
 fn screened<const KEYS: bool, const VALUES: bool>(
-    batch: &Batch<'_>,
+    section: &[u8],
+    record_count: i32,
+    base_timestamp: Timestamp,
     schemas: &SchemaRules<'_>,
 ) -> Result<Walk, Invalid> {
-    let (header, mut screen) = (batch.header(), SchemaScreen::<KEYS, VALUES>::new(*schemas));
+    let mut screen = SchemaScreen::<KEYS, VALUES>::new(*schemas);
     let walk =
-        walk::walk(batch.stored_section(), header.record_count, header.base_timestamp, &mut screen)
-            .map_err(Invalid::Record)?;
+        walk::walk(section, record_count, base_timestamp, &mut screen).map_err(Invalid::Record)?;
     if screen.has_fault() { Err(Invalid::SchemaId) } else { Ok(walk) }
 }
 
@@ -382,10 +416,9 @@ pub fn record_faults<'a>(
     rules: &'a Rules,
 ) -> impl Iterator<Item = RecordFault> + 'a {
     let header = BatchHeader::decode(bytes).ok();
-    let compressed = header.is_some_and(|header| header.attributes.codec() != Ok(Codec::None));
-    let looked_into = !compressed || rules.looks_into_compressed();
+    let is_plain = |header: &BatchHeader| header.attributes.codec() == Ok(Codec::None);
     let section = bytes.get(HEADER_BYTES..).unwrap_or_default();
-    let records = header.filter(|_| looked_into).and_then(|header| {
+    let records = header.filter(|it| is_plain(it) || rules.looks_into(it)).and_then(|header| {
         Skimmer::new(&header, section, rules.section_bytes_max.max(section.len())).ok()
     });
     let records = records.into_iter().flatten();

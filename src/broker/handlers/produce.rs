@@ -399,7 +399,7 @@ impl Produce {
         if Job::is_needed_for(bytes, &rules, entry.compression()) {
             return by_job(ctx);
         }
-        let small = Rules { section_bytes_max: SMALL_BYTES, ..rules };
+        let small = Rules { section_bytes_max: Job::inline_bytes_max(bytes.len()), ..rules };
         let refused = |ctx: &mut Context<'_>, invalid| match invalid {
             // A worker decompresses large batches, and finds out why a schema id is not known.
             Invalid::SectionTooLarge | Invalid::SchemaId => by_job(ctx),
@@ -414,7 +414,11 @@ impl Produce {
         if let Some(compression) = entry.compression()
             && validated.header.attributes.codec() != Ok(compression.codec())
         {
-            return match recompressed(&validated, &small, compression) {
+            return match recompressed(
+                &validated,
+                &Rules { section_bytes_max: SMALL_BYTES, ..rules },
+                compression,
+            ) {
                 Ok(prepared) => self.append_prepared(ctx, route, prepared, unverified, reply),
                 Err(invalid) => refused(ctx, invalid),
             };

@@ -20,6 +20,11 @@ use crate::types::{ConnectionId, ShardId, Timestamp, TopicPartition};
 
 /// Records up to this size are decompressed inline.
 pub(crate) const SMALL_BYTES: usize = 64 << 10;
+/// A batch of at most [`SMALL_BYTES`] is validated inline while it expands by at most this factor,
+/// to at most [`VALIDATED_INLINE_BYTES_MAX`]. A job costs a copy and two wake-ups, and the workers
+/// have only some of the processors. The factor keeps a request's time in proportion to its size.
+const VALIDATED_INLINE_EXPANSION_MAX: usize = 32;
+const VALIDATED_INLINE_BYTES_MAX: usize = 512 << 10;
 /// Limit on the uncompressed size of a batch that is recompressed, since the whole batch is then
 /// held in memory. If twice the maximum batch size is larger, that is the limit instead. Kafka has
 /// no such limit.
@@ -151,7 +156,13 @@ impl Job {
         let Ok(header) = BatchHeader::decode(bytes) else { return false };
         let codec = header.attributes.codec().unwrap_or(Codec::None);
         let changes = compression.is_some_and(|compression| compression.codec() != codec);
-        changes || (codec != Codec::None && rules.looks_into_compressed())
+        changes || (codec != Codec::None && bytes.len() > SMALL_BYTES && rules.looks_into(&header))
+    }
+
+    /// The largest decompressed size at which a client's batch of `bytes` needs no job.
+    #[inline]
+    pub(crate) fn inline_bytes_max(bytes: usize) -> usize {
+        (bytes * VALIDATED_INLINE_EXPANSION_MAX).clamp(SMALL_BYTES, VALIDATED_INLINE_BYTES_MAX)
     }
 
     /// Maximum memory that the job needs in addition to its input: the decompressed records and the

@@ -328,7 +328,7 @@ mod tests {
         let now = Timestamp::new(5);
         let plain = entry("a", 1, &[]).rules(&broker(&[]), now, true);
         assert_eq!(plain.bytes_max, 1_048_588);
-        assert!(!plain.keys_required && plain.validation == Validation::HeaderOnly);
+        assert!(!plain.keys_required && plain.validation == Validation::Full);
         let defaults =
             TimestampRule::CreateTime { before_max_ms: i64::MAX, after_max_ms: 3_600_000 };
         assert_eq!(plain.timestamps, defaults);
@@ -342,9 +342,9 @@ mod tests {
                 ("message.timestamp.after.max.ms", "8"),
             ],
         );
-        let rules = strict.rules(&broker(&["produce.validation=full"]), now, false);
+        let rules = strict.rules(&broker(&["produce.validation=header"]), now, false);
         assert_eq!(rules.bytes_max, 100);
-        assert!(rules.keys_required && rules.validation == Validation::Full);
+        assert!(rules.keys_required && rules.validation == Validation::HeaderOnly);
         let range = TimestampRule::CreateTime { before_max_ms: 7, after_max_ms: 8 };
         assert_eq!(rules.timestamps, range);
         assert_eq!(strict.log_append_time(now), None);

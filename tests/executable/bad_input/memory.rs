@@ -266,11 +266,10 @@ fn a_search_in_a_decompression_bomb_is_exact_and_holds_little() {
     }
 }
 
-/// Bombs are decompressed on produce if `produce.validation=full` is set, or if the topic uses
-/// another codec.
+/// Bombs are decompressed on produce, and recompressed if the topic uses another codec.
 #[test]
 fn producing_decompression_bombs_holds_little() {
-    let broker = Target::start_with(&["produce.validation=full"]);
+    let broker = Target::start();
     let mut client = broker.connect();
     client.ensure_topic("kept", 1, &[]).unwrap();
     let medium = (Codec::Zstd, 32, bomb(Codec::Zstd, 32 << 20));

@@ -31,6 +31,7 @@ mod streams_groups;
 mod tiering;
 mod transactions;
 pub(crate) mod unfit_store;
+mod untimed;
 mod versions;
 mod watched;
 

@@ -28,7 +28,7 @@ fn nothing_at_all_is_enough() {
     assert_eq!(settings.listeners[0].endpoint.port, 9092);
     assert!(settings.listeners[0].endpoint.is_wildcard());
     assert_eq!(settings.topic_defaults.durability, Durability::Disk);
-    assert_eq!(settings.storage.validation, Validation::Header);
+    assert_eq!(settings.storage.validation, Validation::Full);
     assert_eq!(settings.storage.memory_bytes, 2 << 30);
     assert_eq!(settings.storage.checkpoint_interval, Duration::from_secs(5));
     assert_eq!(settings.offsets.replication_factor, None);

@@ -14,9 +14,9 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
     row("ack.durability", Text, Some("disk"), DURABILITIES, ClusterWide, Effective,
         "Whether a write is acknowledged once it is on disk, or milliseconds earlier, once it is \
          in memory."),
-    row("produce.validation", Text, Some("header"), OneOf(&["header", "full"]), ReadOnly, Effective,
-        "Whether the broker validates only the header of a compressed batch, or decompresses the \
-         batch and validates every record."),
+    row("produce.validation", Text, Some("full"), OneOf(&["header", "full"]), ReadOnly, Effective,
+        "Whether the broker decompresses a batch and validates every record, or trusts its header. \
+         With `header`, a broken batch is stored, and stops every consumer of its partition."),
     row("admin.listen", Text, Some("127.0.0.1:9644"), Any, ReadOnly, Effective,
         "The address of the HTTP server for metrics and health checks, as ADDRESS:PORT; an empty \
          value disables the server."),

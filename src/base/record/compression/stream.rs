@@ -5,7 +5,7 @@
 //!
 //! - gzip: a 64 KiB buffer
 //! - LZ4: one block, at most 4 MiB
-//! - zstd: the window, at most 128 MiB and no more than the output so far
+//! - zstd: the window, of which at most 16 MiB are filled
 //! - Snappy: one whole block, at most 22 times its compressed size
 
 use std::io::Read;
@@ -51,7 +51,7 @@ impl<'a> Decompressor<'a> {
             Codec::Gzip => Source::Gzip(gzip::Stream::new(input)),
             Codec::Snappy => Source::Snappy(snappy::Blocks::new(input)?),
             Codec::Lz4 => Source::Lz4(lz4::Blocks::new(input)?),
-            Codec::Zstd => Source::Zstd(zstd::stream(input)?),
+            Codec::Zstd => Source::Zstd(zstd::Stream::new(input)),
         };
         Ok(Self { source, buffer: Vec::new(), at: 0, left: bytes_max })
     }
@@ -87,7 +87,12 @@ impl<'a> Decompressor<'a> {
                 0
             }
             Source::Gzip(stream) => read(stream, buffer)?,
-            Source::Zstd(stream) => read(stream, buffer)?,
+            Source::Zstd(stream) => {
+                buffer.clear();
+                buffer.reserve_exact(PIECE_BYTES);
+                stream.next(buffer)?;
+                0
+            }
             Source::Snappy(blocks) => {
                 buffer.clear();
                 while buffer.is_empty() && blocks.next(self.left, buffer)? {}

@@ -258,3 +258,29 @@ proptest! {
         }
     }
 }
+
+/// A frame of `blocks` runs of 128 KiB, with a window of `2^window_log` bytes.
+fn zstd_runs(window_log: u8, blocks: u32) -> Vec<u8> {
+    let mut frame = vec![0x28, 0xb5, 0x2f, 0xfd, 0, (window_log - 10) << 3];
+    for left in (0..blocks).rev() {
+        let head = (128 << 10 << 3) | (1 << 1) | u32::from(left == 0);
+        frame.extend([&head.to_le_bytes()[..3], &[7]].concat());
+    }
+    frame
+}
+
+#[test]
+fn a_zstd_stream_fills_no_more_than_sixteen_mebibytes_of_its_window() {
+    let streamed = |window_log, mebibytes: u32| {
+        let frame = zstd_runs(window_log, mebibytes * 8);
+        let (mut stream, mut bytes) = (Decompressor::new(Codec::Zstd, &frame, usize::MAX)?, 0);
+        while let count @ 1.. = stream.fill()?.len() {
+            stream.consume(count);
+            bytes += count;
+        }
+        Ok(bytes >> 20)
+    };
+    assert_eq!(streamed(23, 64), Ok(64));
+    assert_eq!(streamed(27, 16), Ok(16));
+    assert_eq!(streamed(27, 17), Err(DecompressError::TooLarge));
+}

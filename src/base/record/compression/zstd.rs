@@ -6,7 +6,7 @@
 
 use std::io::Cursor;
 
-use ::zstd::zstd_safe::{self, zstd_sys::ZSTD_ErrorCode};
+use ::zstd::zstd_safe::{self, DCtx, DParameter, InBuffer, OutBuffer, zstd_sys::ZSTD_ErrorCode};
 
 use super::DecompressError;
 
@@ -46,13 +46,43 @@ pub(super) fn decompress(
 /// Log2 of the largest window, as in Kafka's reader: 128 MiB, which level 22 needs.
 const WINDOW_LOG_MAX: u32 = 27;
 
-/// A streaming decoder.
-pub(super) type Stream<'a> = ::zstd::stream::read::Decoder<'static, &'a [u8]>;
+/// The most memory that a stream may fill. Levels up to 19 have windows of at most 8 MiB. A larger
+/// window is only address space until the output reaches it, so it limits the output instead.
+const FILLED_BYTES_MAX: usize = 16 << 20;
 
-pub(super) fn stream(input: &[u8]) -> Result<Stream<'_>, DecompressError> {
-    let mut decoder = Stream::with_buffer(input).map_err(|_| DecompressError::Corrupt)?;
-    decoder.window_log_max(WINDOW_LOG_MAX).map_err(|_| DecompressError::Corrupt)?;
-    Ok(decoder)
+/// A streaming decoder.
+pub(super) struct Stream<'a> {
+    context: DCtx<'static>,
+    input: InBuffer<'a>,
+    output_bytes: usize,
+    is_in_frame: bool,
+}
+
+impl<'a> Stream<'a> {
+    pub(super) fn new(input: &'a [u8]) -> Self {
+        let mut context = DCtx::create();
+        context.set_parameter(DParameter::WindowLogMax(WINDOW_LOG_MAX)).expect("a valid size");
+        Self { context, input: InBuffer::around(input), output_bytes: 0, is_in_frame: true }
+    }
+
+    /// Replaces the content of `out` by the next bytes, up to its capacity. It is empty at the end.
+    pub(super) fn next(&mut self, out: &mut Vec<u8>) -> Result<(), DecompressError> {
+        out.clear();
+        while out.is_empty() && (self.is_in_frame || self.input.pos < self.input.src.len()) {
+            let before = self.input.pos;
+            let wanted =
+                self.context.decompress_stream(&mut OutBuffer::around(out), &mut self.input);
+            self.is_in_frame = wanted.map_err(|_| DecompressError::Corrupt)? != 0;
+            if self.is_in_frame && out.is_empty() && self.input.pos == before {
+                return Err(DecompressError::Corrupt);
+            }
+        }
+        self.output_bytes += out.len();
+        match self.output_bytes.min(self.context.sizeof()) > FILLED_BYTES_MAX {
+            true => Err(DecompressError::TooLarge),
+            false => Ok(()),
+        }
+    }
 }
 
 /// Chooses the output capacity for the first decoding attempt. The size that the frame declares is
