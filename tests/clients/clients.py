@@ -44,6 +44,7 @@ CLIENTS = {
 def generations():
     """Earlier versions of clients, run with the programs of the present ones."""
     yield "librdkafka-1.9.2", [CACHE / "go" / "librdkafka"]
+    yield "sarama-1.45.0", [CACHE / "go" / "sarama-1.45.0"]
     for line in (HERE / "generations.txt").read_text().splitlines():
         name = line.replace(" ", "-")
         if line.startswith("kafka-clients "):

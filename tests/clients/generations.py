@@ -1,6 +1,8 @@
 """Clients of earlier protocol generations: what one produces it consumes, alone and as the member of a
 group."""
 
+import json
+
 from clients import Failed, consume, produce
 from data import PARTITIONS
 from groups import Member, wait_for
@@ -12,6 +14,9 @@ def lives(name, broker, data, scratch):
     acknowledged = produce(name, broker.bootstrap, name, "gzip", data.path)
     if acknowledged != data.count:
         raise Failed(f"{acknowledged} of {data.count} acknowledged")
+    found = json.loads(broker.run("offsets", "list", name, "--at", "2020-01-01T00:00:00Z", "--json"))
+    if [row["offset"] for row in found] != [0] * PARTITIONS:
+        raise Failed(f"a lookup by time misses records: {found}")
     output = scratch / f"read-{name}"
     consume(name, broker.bootstrap, name, data.count, output)
     if difference := data.differences(output):

@@ -35,7 +35,8 @@ func (c *conversation) Begin(user, password, authorizationID string) error {
 
 func settings() *sarama.Config {
 	config := sarama.NewConfig()
-	config.Version = sarama.V4_0_0_0
+	// The earlier sarama has no constant for this version.
+	config.Version, _ = sarama.ParseKafkaVersion("4.0.0")
 	config.Metadata.Retry.Max, config.Metadata.Retry.Backoff = 200, 100*time.Millisecond
 	config.Net.TLS.Config = lines.TLS()
 	config.Net.TLS.Enable = config.Net.TLS.Config != nil
