@@ -33,7 +33,7 @@ const DOWNLOADS_MAX: usize = 8;
 const THREADS: usize = 32;
 /// A request that has brought no chunk for so long lets another one begin.
 const STALLED_AFTER: Duration = Duration::from_secs(1);
-/// Bounds the cache's file descriptors when segments are small.
+/// Bounds the number of chunks when segments are small.
 const CHUNKS_MAX: usize = 4096;
 /// A smaller cache makes no files.
 const FILE_BYTES_MIN: u64 = 64 << 20;
@@ -48,8 +48,10 @@ const SPACE_CHECK: Duration = Duration::from_secs(1);
 /// The driver's side of the cache's files.
 pub struct CacheFiles {
     pub directory: PathBuf,
-    /// Makes a handle that a shard can send from.
-    pub adopt: Box<dyn Fn(OwnedFd) -> FileHandle + Send + Sync>,
+    /// The most files that the cache keeps.
+    pub kept_max: usize,
+    /// Makes a handle that a shard can send from; `None` if the cache has used up its descriptors.
+    pub adopt: Box<dyn Fn(OwnedFd) -> Option<FileHandle> + Send + Sync>,
     pub descriptor: fn(&FileHandle) -> BorrowedFd<'_>,
 }
 
@@ -65,7 +67,7 @@ impl CacheFiles {
         let mut file =
             File::from(rustix::fs::open(&self.directory, flags, Mode::RUSR | Mode::WUSR)?);
         file.write_all(bytes)?;
-        Ok((self.adopt)(file.into()))
+        (self.adopt)(file.into()).ok_or_else(|| rustix::io::Errno::MFILE.into())
     }
 }
 
@@ -258,8 +260,12 @@ impl CacheState {
     fn capacity(&self) -> u64 {
         let bytes_max = self.downloader.bytes_max;
         let has_files = self.has_space && bytes_max >= FILE_BYTES_MIN;
-        let file_bytes = bytes_max.min(CHUNKS_MAX as u64 * u64::from(CHUNK_BYTES));
+        let file_bytes = bytes_max.min(self.chunks_max(false) as u64 * u64::from(CHUNK_BYTES));
         self.memory_bytes_max + if has_files { file_bytes } else { 0 }
+    }
+
+    fn chunks_max(&self, is_memory: bool) -> usize {
+        if is_memory { CHUNKS_MAX } else { CHUNKS_MAX.min(self.downloader.files.kept_max) }
     }
 
     /// The last chunk of each request in flight.
@@ -354,7 +360,7 @@ impl CacheState {
         loop {
             let chunks = self.chunks.iter().filter(|(_, it)| it.is_in_memory() == is_memory);
             let bytes: u64 = chunks.clone().map(|(_, it)| it.part.len()).sum();
-            let is_over = bytes > bytes_max || chunks.clone().count() > CHUNKS_MAX;
+            let is_over = bytes > bytes_max || chunks.clone().count() > self.chunks_max(is_memory);
             let oldest = chunks.min_by_key(|(_, it)| (!it.is_passed, it.used));
             let Some(id) = oldest.filter(|_| is_over).map(|(id, _)| id.clone()) else { return };
             self.chunks.remove(&id);

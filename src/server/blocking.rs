@@ -4,7 +4,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 use std::sync::Once;
@@ -46,22 +46,22 @@ pub fn for_ring(op: DiskOp) -> Result<RingOp, DiskOp> {
 /// # Panics
 ///
 /// Panics on a request that [`for_ring`] converts into an io_uring operation.
-pub fn perform(op: DiskOp, closer: &Closer) -> DiskResult {
+pub fn perform(op: &DiskOp, closer: &Closer) -> DiskResult {
     match op {
-        DiskOp::Open { path, mode, create } => open(&path, mode, create, closer),
-        DiskOp::SetLength { file, len } => done(rustix::fs::ftruncate(RuntimeFile::of(&file), len)),
-        DiskOp::ReadFile { path, bytes_max } => read_file(&path, bytes_max),
-        DiskOp::WriteFile { path, bytes } => done(write_file(&path, &bytes)),
-        DiskOp::WriteAt { path, position, bytes } => done(write_at(&path, position, &bytes)),
-        DiskOp::Rename { from, to } => done(freeing::rename(Path::new(&*from), Path::new(&*to))),
-        DiskOp::Remove { path } => done(freeing::remove_file(Path::new(&*path))),
-        DiskOp::CreateDirectory { path } => done(create_directory(&path)),
-        DiskOp::RemoveDirectory { path } => done(freeing::remove_directory(Path::new(&*path))),
-        DiskOp::SyncDirectory { path } => done(File::open(&*path).and_then(|dir| dir.sync_all())),
-        DiskOp::List { path } => list_directory(&path).map(DiskDone::Listed).map_err(failed),
-        DiskOp::Lock { path } => lock(&path, closer),
-        DiskOp::FreeSpace { path } => free_space(&path),
-        DiskOp::Modified { path } => modified(&path),
+        DiskOp::Open { path, mode, create } => open(path, *mode, *create, closer),
+        DiskOp::SetLength { file, len } => done(rustix::fs::ftruncate(RuntimeFile::of(file), *len)),
+        DiskOp::ReadFile { path, bytes_max } => read_file(path, *bytes_max),
+        DiskOp::WriteFile { path, bytes } => done(write_file(path, bytes)),
+        DiskOp::WriteAt { path, position, bytes } => done(write_at(path, *position, bytes)),
+        DiskOp::Rename { from, to } => done(freeing::rename(Path::new(&**from), Path::new(&**to))),
+        DiskOp::Remove { path } => done(freeing::remove_file(Path::new(&**path))),
+        DiskOp::CreateDirectory { path } => done(create_directory(path)),
+        DiskOp::RemoveDirectory { path } => done(freeing::remove_directory(Path::new(&**path))),
+        DiskOp::SyncDirectory { path } => done(File::open(&**path).and_then(|dir| dir.sync_all())),
+        DiskOp::List { path } => list_directory(path).map(DiskDone::Listed).map_err(failed),
+        DiskOp::Lock { path } => lock(path, closer),
+        DiskOp::FreeSpace { path } => free_space(path),
+        DiskOp::Modified { path } => modified(path),
         DiskOp::Write { .. }
         | DiskOp::Read { .. }
         | DiskOp::Sync { .. }
@@ -96,7 +96,28 @@ fn done(result: Result<(), impl Into<io::Error>>) -> DiskResult {
 /// each commit also wait until the file system has journaled the file's timestamps.
 const DSYNC: OFlags = OFlags::from_bits_retain(libc::O_DSYNC.cast_unsigned());
 
+#[derive(Debug)]
+pub(super) struct OpenedDescriptor {
+    pub(super) descriptor: OwnedFd,
+    pub(super) len: u64,
+    /// The device and inode numbers.
+    pub(super) identity: (u64, u64),
+    /// The device number, if the file is on XFS and written past the page cache.
+    pub(super) xfs_device: Option<u64>,
+}
+
+/// Opens a file whose descriptor stays open as long as it has a handle.
 fn open(path: &FileName, mode: OpenMode, create: bool, closer: &Closer) -> DiskResult {
+    let OpenedDescriptor { descriptor, len, xfs_device, .. } =
+        open_descriptor(Path::new(&**path), mode, create)?;
+    Ok(DiskDone::Opened { file: RuntimeFile::handle(descriptor, closer.clone(), xfs_device), len })
+}
+
+pub(super) fn open_descriptor(
+    path: &Path,
+    mode: OpenMode,
+    create: bool,
+) -> Result<OpenedDescriptor, DiskError> {
     let access = match mode {
         OpenMode::Direct => OFlags::RDWR | OFlags::DIRECT,
         OpenMode::DirectSync => OFlags::RDWR | OFlags::DIRECT | DSYNC,
@@ -107,11 +128,13 @@ fn open(path: &FileName, mode: OpenMode, create: bool, closer: &Closer) -> DiskR
     let creating = if create { OFlags::CREATE } else { OFlags::empty() };
     let flags = access | creating | OFlags::CLOEXEC;
     let opened = |flags: OFlags| {
-        let file = rustix::fs::open(&**path, flags, Mode::from_raw_mode(0o644))?;
+        let file = rustix::fs::open(path, flags, Mode::from_raw_mode(0o644))?;
         let status = rustix::fs::fstat(file.as_fd())?;
         let is_direct = mode == OpenMode::Direct && flags.contains(OFlags::DIRECT);
         let xfs_device = (is_direct && is_on_xfs(&file)).then_some(status.st_dev);
-        Ok((file, u64::try_from(status.st_size).unwrap_or(0), xfs_device))
+        let (len, identity) =
+            (u64::try_from(status.st_size).unwrap_or(0), (status.st_dev, status.st_ino));
+        Ok(OpenedDescriptor { descriptor: file, len, identity, xfs_device })
     };
     let opened = match opened(flags) {
         Err(rustix::io::Errno::INVAL) if flags.contains(OFlags::DIRECT) => {
@@ -121,7 +144,7 @@ fn open(path: &FileName, mode: OpenMode, create: bool, closer: &Closer) -> DiskR
             TOLD.call_once(|| {
                 tracing::warn!(
                     target: "millstream::runtime::blocking",
-                    path = &**path,
+                    path = &*path.to_string_lossy(),
                     "the file system has no O_DIRECT: writes go through the page cache"
                 );
             });
@@ -129,8 +152,7 @@ fn open(path: &FileName, mode: OpenMode, create: bool, closer: &Closer) -> DiskR
         }
         other => other,
     };
-    let (file, len, xfs_device) = opened.map_err(failed)?;
-    Ok(DiskDone::Opened { file: RuntimeFile::handle(file, closer.clone(), xfs_device), len })
+    opened.map_err(failed)
 }
 
 fn lock(path: &FileName, closer: &Closer) -> DiskResult {

@@ -10,10 +10,10 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::{self, JoinHandle, ThreadId};
 
 use millstream_bucket::{Bucket, CacheFiles};
-use rustix::process::{Resource, getrlimit};
 
-use super::claim::Claim;
+use super::claim::{Claim, ListeningSocket};
 use super::client_metrics::ClientMetrics;
+use super::descriptors::{DescriptorBudget, DescriptorUsers, PermitCount, descriptor_limit};
 use super::devices::DevicePaths;
 use super::driver::{DriverChoice, Drivers};
 use super::figures::{BrokerPulse, CountsFile};
@@ -132,18 +132,19 @@ impl Broker {
     ) -> Result<Self, StartError> {
         let Claim { lock, sockets, .. } = claim;
         assert_eq!(configs.len(), sockets.len(), "each shard has its sockets");
+        let (paths, setting) = (DevicePaths::of(&configs[0]), configs[0].settings.threads.driver);
+        let budget = divide_descriptors(&configs[0], &sockets, &paths)?;
         let security = start_security(&configs[0])?;
         let wakers = configs.iter().map(|_| Waker::new()).collect::<io::Result<Vec<_>>>();
         let wakers = wakers.map_err(StartError::Core)?;
-        let (paths, setting) = (DevicePaths::of(&configs[0]), configs[0].settings.threads.driver);
         let drivers = Arc::new(Drivers::new(setting, configs.len(), paths.count()));
-        let (workers, closer) =
-            Workers::start(paths, security.has_logins()).map_err(StartError::Core)?;
-        let bucket = start_bucket(&configs[0], closer)?;
+        let workers = Workers::start(paths, budget.device_files, security.has_logins());
+        let (workers, closer) = workers.map_err(StartError::Core)?;
+        let bucket = start_bucket(&configs[0], closer, budget.cache_files)?;
         let stop = Arc::new(AtomicBool::new(false));
         let ((serving_sender, serving), (end_sender, ends)) = (channel(), channel());
         let numa_nodes: Arc<[u16]> = placement.numa_nodes.as_slice().into();
-        let slots = Arc::new(Slots::new(connections_max()));
+        let slots = Arc::new(Slots::new(budget.clients));
         let loads: Arc<[PublishedLoad]> =
             configs.iter().map(|_| PublishedLoad::default()).collect();
         let (gauges, mut cores) = (DiskGauges::of(&configs[0]), Vec::new());
@@ -294,11 +295,22 @@ fn start_security(config: &ShardConfig) -> Result<Arc<Security>, StartError> {
 }
 
 /// Starts the threads of tiered storage, if it is on.
-fn start_bucket(config: &ShardConfig, closer: Closer) -> Result<Option<Bucket>, StartError> {
+fn start_bucket(
+    config: &ShardConfig,
+    closer: Closer,
+    files_max: usize,
+) -> Result<Option<Bucket>, StartError> {
     let Some(settings) = &config.settings.tiering else { return Ok(None) };
+    let open = PermitCount::default();
+    let adopt = move |descriptor| {
+        let permit = open.take(files_max)?;
+        Some(RuntimeFile::counted(descriptor, closer.clone(), None, Some(permit)))
+    };
     let files = CacheFiles {
         directory: config.root.to_string().into(),
-        adopt: Box::new(move |descriptor| RuntimeFile::handle(descriptor, closer.clone(), None)),
+        // The rest is for files that the cache has dropped, but that responses still hold.
+        kept_max: files_max / 4 * 3,
+        adopt: Box::new(adopt),
         descriptor: RuntimeFile::of,
     };
     // mimalloc keeps freed memory for a second, in which these threads go through tens of megabytes.
@@ -313,9 +325,12 @@ fn start_bucket(config: &ShardConfig, closer: Closer) -> Result<Option<Bucket>, 
     .map_err(StartError::Security)
 }
 
-/// The connection limit: 3/4 of the file descriptor limit. The rest is reserved for files, which
-/// the broker needs to keep running.
-fn connections_max() -> usize {
-    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    usize::try_from(limit / 4 * 3).unwrap_or(usize::MAX)
+fn divide_descriptors(
+    config: &ShardConfig,
+    sockets: &[Vec<ListeningSocket>],
+    paths: &DevicePaths,
+) -> Result<DescriptorBudget, StartError> {
+    let users = DescriptorUsers::of(config, sockets.iter().map(Vec::len).sum(), paths.count());
+    DescriptorBudget::divide(descriptor_limit(), users)
+        .ok_or_else(|| StartError::Core(io::Error::from_raw_os_error(libc::EMFILE)))
 }

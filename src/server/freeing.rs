@@ -13,6 +13,8 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use super::descriptors::{descriptor_limit, freeing_files};
+
 /// Bytes freed per truncation. This is a multiple of the largest page in the page cache, so that no
 /// page is truncated in the middle. That would zero the rest of the page, which a socket may still
 /// be sending.
@@ -26,9 +28,6 @@ const PAGE_BYTES: usize = 4096;
 const FILE_SYSTEMS: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
 /// Minimum size of a file that is freed gradually. Smaller files are freed at once.
 const FILE_BYTES_MIN: u64 = 8 << 20;
-/// Limit on files waiting to be freed gradually. Further files are freed at once, so that a large
-/// deletion holds few descriptors.
-const FILES_MAX: usize = 64;
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 /// Files are freed at once if less than 1/10 of the device is free, and also less than
 /// `AMPLE_BYTES`. A large disk may run for years with less than a tenth free.
@@ -42,7 +41,8 @@ const F_SETSIG: libc::c_int = 10;
 static QUEUES: Mutex<BTreeMap<u64, SyncSender<File>>> = Mutex::new(BTreeMap::new());
 
 fn start_thread() -> SyncSender<File> {
-    let (sender, receiver) = sync_channel(FILES_MAX);
+    // Further files are freed at once, so that a large deletion holds few descriptors.
+    let (sender, receiver) = sync_channel(freeing_files(descriptor_limit()));
     // Ignore a failure to start the thread: queuing then fails, and files are freed at once.
     let _ = thread::Builder::new().name("freeing".to_owned()).spawn(move || run(&receiver));
     sender

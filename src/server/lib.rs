@@ -10,6 +10,7 @@ mod claim;
 mod client_metrics;
 mod clock;
 mod connect;
+mod descriptors;
 mod devices;
 mod driver;
 mod exposition;
@@ -65,7 +66,7 @@ pub use figures::{
     ObjectiveFigures, ObjectiveStanding, ObjectiveWindow, PartitionExtent, RebalanceCause,
     SourceRetention, TopicFigures, TopicLoad, lost_offsets,
 };
-pub use file::{Closer, run_closer};
+pub use file::{Closer, Closing, run_closer};
 pub use lag::{AskLeaders, RemoteLogs, RemoteQuestion};
 pub use log_level::follow_log_level;
 pub use observer::{CoreReport, Observer, SendCounts};

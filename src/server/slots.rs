@@ -46,6 +46,16 @@ impl Slots {
         Self { max, used: AtomicUsize::new(0), reserve_used: AtomicUsize::new(0) }
     }
 
+    /// The most descriptors that connections take if `clients` is their limit.
+    pub(super) fn descriptors_for(clients: usize) -> usize {
+        clients + clients / NODES_SHARE + clients / OUTGOING_SHARE
+    }
+
+    /// A limit with which all connections fit into `descriptors`.
+    pub(super) fn clients_within(descriptors: usize) -> usize {
+        descriptors * NODES_SHARE / Self::descriptors_for(NODES_SHARE)
+    }
+
     /// Counts an incoming connection. Returns false if the limit is reached.
     pub(super) fn take(&self, is_for_node: bool) -> bool {
         let max = self.max + if is_for_node { self.max / NODES_SHARE } else { 0 };

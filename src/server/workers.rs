@@ -7,9 +7,10 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::{io, thread};
 
-use super::blocking::{allocate, perform};
+use super::blocking::allocate;
 use super::cached_pages::counting_device_reads;
 use super::connect::{ConnectFailure, OpenedSocket, Securing, connect, look_up};
+use super::descriptors::{FilePool, FileUse};
 use super::devices::DevicePaths;
 use super::file::{Closer, RuntimeFile, run_closer};
 use super::processors::join_workers;
@@ -19,22 +20,27 @@ use super::security::Security;
 use super::shared_sync::{serve_calls, sync_file_system};
 use super::slots::Slots;
 use super::wake::Waker;
-use crate::io::{DiskOp, FileHandle};
+use crate::io::{DiskOp, DiskRequest, FileHandle};
 use crate::partitions::Job;
 use crate::peers::NameLookup;
 use crate::protocol::CallFailure;
 use crate::shard::{Input, SecurityTrial};
+use crate::store::Owner;
 use crate::types::ConnectionId;
 
 /// Minimum number of threads in a pool, which all cores share.
 const THREADS: usize = 4;
 /// The pool for CPU-bound jobs has a thread for this many of the workers' processors.
 const PROCESSORS_PER_JOB: usize = 4;
+/// The idle files that each disk closes when the kernel has no descriptor for a connection.
+const YIELDED_FILES: usize = 64;
 
 #[derive(Debug)]
 pub(super) enum Work {
-    /// A blocking disk request.
+    /// A blocking disk request, or one whose file has to be reopened.
     Disk { owner: u32, token: u32, op: DiskOp },
+    /// Close some idle files of the device with this index.
+    CloseIdleFiles(usize),
     /// A CPU-bound job.
     Job(Box<Job>),
     /// Load a file range into the page cache before it is sent on `connection`.
@@ -52,7 +58,15 @@ pub(super) enum Done {
     Warm {
         connection: u64,
         device_bytes: u64,
+        /// Keeps the file open until the core has tried to send.
+        borrowed: FileHandle,
     },
+    /// The file of a [`Work::Warm`] cannot be reopened.
+    FileLost {
+        connection: u64,
+    },
+    /// A request for the driver, with its file's descriptor borrowed.
+    Reopened(DiskRequest),
     Connected {
         connection: u64,
         result: Result<OpenedSocket, ConnectFailure>,
@@ -130,17 +144,22 @@ pub(super) struct Workers {
 
 impl Workers {
     /// Starts the threads; they end when every handle is gone. Also returns the first device's closer.
-    pub(super) fn start(paths: DevicePaths, has_logins: bool) -> io::Result<(Self, Closer)> {
+    pub(super) fn start(
+        paths: DevicePaths,
+        device_files: usize,
+        has_logins: bool,
+    ) -> io::Result<(Self, Closer)> {
         let (mut disks, mut syncs, mut closers) = (Vec::new(), Vec::new(), Vec::new());
         for device in 0..paths.count() {
             let (closer, closing) = Closer::of_device(device);
             thread::Builder::new().name("closer".to_owned()).spawn(move || run_closer(&closing))?;
-            disks.push(start_pool("disk", THREADS, &closer)?);
+            let files = Arc::new(FilePool::new(device_files, closer.clone()));
+            disks.push(start_pool("disk", THREADS, &files)?);
             syncs.push(start_sync_thread()?);
-            closers.push(closer);
+            closers.push((closer, files));
         }
-        let closer = closers.swap_remove(0);
-        let start = |kind, threads| start_pool(kind, threads, &closer);
+        let (closer, files) = closers.swap_remove(0);
+        let start = |kind, threads| start_pool(kind, threads, &files);
         let processors = thread::available_parallelism().map_or(1, usize::from);
         // Logins may take half of the processors, so that the cores keep running during a flood.
         let half = processors.div_ceil(2);
@@ -164,14 +183,14 @@ impl Workers {
     }
 }
 
-fn start_pool(kind: &str, threads: usize, closer: &Closer) -> io::Result<Sender<Order>> {
+fn start_pool(kind: &str, threads: usize, files: &Arc<FilePool>) -> io::Result<Sender<Order>> {
     let (sender, receiver) = channel();
     let receiver = Arc::new(Mutex::new(receiver));
     for index in 0..threads {
-        let (receiver, closer) = (Arc::clone(&receiver), closer.clone());
+        let (receiver, files) = (Arc::clone(&receiver), Arc::clone(files));
         thread::Builder::new()
             .name(format!("{kind}-{index}"))
-            .spawn(move || serve(&receiver, &closer))?;
+            .spawn(move || serve(&receiver, &files))?;
     }
     Ok(sender)
 }
@@ -188,21 +207,35 @@ fn start_sync_thread() -> io::Result<Sender<SyncOrder>> {
     Ok(sender)
 }
 
-fn serve(orders: &Mutex<Receiver<Order>>, closer: &Closer) {
+fn serve_disk(DiskRequest { owner, token, mut op }: DiskRequest, files: &FilePool) -> Done {
+    let answer = |result| Done::ForShard(Input::Disk { owner, token, result });
+    if let Some((file, usage)) = FileUse::of(&mut op) {
+        match files.borrow(file, usage) {
+            Ok(borrowed) => *file = borrowed,
+            Err(error) => return answer(Err(error)),
+        }
+    }
+    match op {
+        DiskOp::Write { .. } | DiskOp::Read { .. } | DiskOp::Sync { .. } => {
+            Done::Reopened(DiskRequest { owner, token, op })
+        }
+        DiskOp::Allocate { file, position, len } => match allocate(&file, position, len) {
+            Some(result) => answer(result),
+            None => Done::ForRing { owner, token, op: RingOp::Allocate { file, position, len } },
+        },
+        op => answer(files.perform(Owner::decode(owner), &op)),
+    }
+}
+
+fn serve(orders: &Mutex<Receiver<Order>>, files: &FilePool) {
     loop {
         let order = orders.lock().expect("no thread panics with it").recv();
         let Ok((work, bell)) = order else { return };
         let done = match work {
-            Work::Disk { owner, token, op: DiskOp::Allocate { file, position, len } } => {
-                match allocate(&file, position, len) {
-                    Some(result) => Done::ForShard(Input::Disk { owner, token, result }),
-                    None => {
-                        Done::ForRing { owner, token, op: RingOp::Allocate { file, position, len } }
-                    }
-                }
-            }
-            Work::Disk { owner, token, op } => {
-                Done::ForShard(Input::Disk { owner, token, result: perform(op, closer) })
+            Work::Disk { owner, token, op } => serve_disk(DiskRequest { owner, token, op }, files),
+            Work::CloseIdleFiles(_) => {
+                (0..YIELDED_FILES).take_while(|_| files.give_way()).for_each(drop);
+                continue;
             }
             Work::Job(job) => {
                 let (id, reply) = (job.id, job.reply);
@@ -216,9 +249,13 @@ fn serve(orders: &Mutex<Receiver<Order>>, closer: &Closer) {
                 Done::ForShard(Input::Tried { connection, problem: security.try_change(&trial) })
             }
             Work::Warm { connection, file, position, len } => {
-                let bring =
-                    || RuntimeFile::cached(&file).bring(RuntimeFile::of(&file), position, len);
-                Done::Warm { connection, device_bytes: counting_device_reads(bring).1 }
+                let Ok(borrowed) = files.borrow(&file, FileUse::Read) else {
+                    bell.ring(Done::FileLost { connection });
+                    continue;
+                };
+                let (pages, source) = (RuntimeFile::cached(&borrowed), RuntimeFile::of(&borrowed));
+                let device_bytes = counting_device_reads(|| pages.bring(source, position, len)).1;
+                Done::Warm { connection, device_bytes, borrowed }
             }
         };
         bell.ring(done);
@@ -252,9 +289,15 @@ impl Door {
                 None => &self.workers.jobs,
             },
             Work::Disk { op, .. } => &self.workers.disks[self.workers.paths.device_of(op)],
+            Work::CloseIdleFiles(device) => &self.workers.disks[*device],
             Work::Warm { file, .. } => &self.workers.disks[RuntimeFile::device(file)],
         };
         orders.send((work, self.bell())).expect("the threads live as long as the cores");
+    }
+
+    /// Makes the disks give up descriptors that they do not use now.
+    pub(super) fn close_idle_files(&self) {
+        (0..self.devices()).for_each(|device| self.order(Work::CloseIdleFiles(device)));
     }
 
     /// Orders a shared sync of the file system that has `file`.

@@ -99,11 +99,11 @@ MillstreamCompactionSkipped:
   labels: {job: millstream, instance: a, topic: orders, partition: "2", reason: no_room}
   summary: "orders-2 is not compacted: no_room"
 MillstreamFileDescriptors:
-  fires: {process_open_fds: 710x10, process_max_fds: 1000x10}
-  quiet: {process_open_fds: 690x10, process_max_fds: 1000x10}
+  fires: {process_open_fds: 510x10, process_max_fds: 1000x10}
+  quiet: {process_open_fds: 490x10, process_max_fds: 1000x10}
   minute: 10
   labels: *node
-  summary: a uses over 70 % of its file descriptors
+  summary: a uses over 50 % of its file descriptors
 # promtool's clock starts at 0. The values are 13 and 15 days.
 MillstreamCertificateExpires:
   fires: {'millstream_certificate_expiry_timestamp_seconds{listener="CLIENTS"}': 1123200x10}

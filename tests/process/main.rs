@@ -26,6 +26,7 @@ mod history;
 mod hung_disk;
 mod idle;
 mod lives;
+mod low_limit;
 mod mount;
 mod names;
 mod producer;
@@ -83,6 +84,8 @@ const TESTS: &[(&str, Test)] = &[
     ("a_hung_disk_stops_no_other_with_epoll", hung_disk::a_hung_disk_stops_no_other_with_epoll),
     ("a_failing_disk_takes_only_its_own", directories::a_failing_disk_takes_only_its_own),
     ("the_log_is_written_past_the_cache", descriptors::the_log_is_written_past_the_cache),
+    ("partitions_outnumber_descriptors", low_limit::partitions_outnumber_descriptors),
+    ("refused_descriptors_only_delay", low_limit::refused_descriptors_only_delay),
     ("a_full_disk_refuses_and_recovers", full::a_full_disk_refuses_and_recovers),
     ("a_full_btrfs_refuses_and_recovers", full::a_full_btrfs_refuses_and_recovers),
     (

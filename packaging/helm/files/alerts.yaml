@@ -106,12 +106,12 @@ groups:
           summary: "{{ $labels.topic }}-{{ $labels.partition }} is not compacted: {{ $labels.reason }}"
           description: The partition keeps growing. The node's log has the cause.
       - alert: MillstreamFileDescriptors
-        expr: process_open_fds{job=~"millstream.*"} / process_max_fds{job=~"millstream.*"} > 0.7
+        expr: process_open_fds{job=~"millstream.*"} / process_max_fds{job=~"millstream.*"} > 0.5
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} uses over 70 % of its file descriptors"
-          description: Connections may take 75 %. Raise `ulimit -n`, or find the clients that leak connections.
+          summary: "{{ $labels.instance }} uses over 50 % of its file descriptors"
+          description: Clients may take a little more than half. Raise `ulimit -n`, or find the clients that leak connections.
       - alert: MillstreamCertificateExpires
         expr: millstream_certificate_expiry_timestamp_seconds{job=~"millstream.*"} - time() < 14 * 86400
         for: 10m

@@ -62,6 +62,9 @@ pub trait OpenFile: Any + Send + Sync + fmt::Debug {
 
 /// A handle to an open file. It refers to the inode, so renaming or unlinking the path does not
 /// change the data that is read. Cheap to clone, and can be sent to another core.
+///
+/// Holding a handle costs no descriptor: a driver that is short of them closes and reopens the file.
+/// Requests for an unlinked file may then fail with [`DiskError::NotFound`].
 #[derive(Clone, Debug)]
 pub struct FileHandle(Arc<dyn OpenFile>);
 
@@ -74,6 +77,12 @@ impl FileHandle {
     /// The driver's file, if it is a `T`.
     pub fn downcast<T: OpenFile>(&self) -> Option<&T> {
         self.0.as_any().downcast_ref()
+    }
+
+    /// The driver's file, if it is a `T` and this is its only handle.
+    pub fn downcast_unshared<T: OpenFile>(&mut self) -> Option<&mut T> {
+        let file: &mut dyn Any = Arc::get_mut(&mut self.0)?;
+        file.downcast_mut()
     }
 
     /// The error of a recent failed read in this byte range, if any.
@@ -234,7 +243,7 @@ pub enum DiskError {
     Permission,
     /// The file is longer than the request allowed.
     TooLarge,
-    /// Too many files are open in this process or system.
+    /// Too many files are open in this process or system. A broker's driver waits instead.
     TooManyOpenFiles,
     /// Another process holds the lock.
     InUse,

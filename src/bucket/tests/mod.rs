@@ -131,7 +131,8 @@ impl CachedObject {
         let object = Arc::new(ChunkedObject { key, bytes, chunk_bytes: MEBIBYTE, crcs });
         let files = CacheFiles {
             directory: directory.into(),
-            adopt: Box::new(|descriptor| FileHandle::new(ChunkFile(descriptor.into()))),
+            kept_max: usize::MAX,
+            adopt: Box::new(|descriptor| Some(FileHandle::new(ChunkFile(descriptor.into())))),
             descriptor: |handle| handle.downcast::<ChunkFile>().unwrap().0.as_fd(),
         };
         let cache =

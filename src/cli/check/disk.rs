@@ -66,7 +66,7 @@ pub(super) fn measure(place: &Path) -> io::Result<DiskFigures> {
     let created = std::fs::File::create_new(&name)?;
     let path = FileName::new(&format!("/proc/self/fd/{}", created.as_raw_fd()));
     let open = |mode| {
-        let opened = perform(DiskOp::Open { path: path.clone(), mode, create: false }, &closer);
+        let opened = perform(&DiskOp::Open { path: path.clone(), mode, create: false }, &closer);
         match opened.map_err(failed)? {
             DiskDone::Opened { file, .. } => Ok::<_, io::Error>(file),
             other => unreachable!("a file was opened, not {other:?}"),

@@ -24,7 +24,7 @@ const SHARED_THREADS: usize = 16;
 /// The threads of the pools and the client in `millstream_bucket`, besides one for two cores.
 const BUCKET_THREADS: usize = 88;
 /// The descriptors that a node needs before any client connects.
-const SHARED_DESCRIPTORS: usize = 32;
+const SHARED_DESCRIPTORS: usize = 96;
 const DESCRIPTORS_PER_CORE: usize = 8;
 
 /// The objections to a start with the file `config`. A stopped node has `directories`, and its

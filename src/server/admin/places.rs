@@ -7,6 +7,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::task::JoinHandle;
 
+use crate::descriptors::{admin_connections, descriptor_limit};
+
+/// Fewer if `ulimit -n` is below 1,024.
 pub(super) const CONNECTIONS_MAX: usize = 64;
 /// The wait for a free place while the node works on all connections.
 const PAUSE: Duration = Duration::from_millis(2);
@@ -47,11 +50,12 @@ pub(super) struct AdminConnection {
 
 /// Returns once `open`, which has the oldest connection first, has room for another one.
 pub(super) async fn make_room(open: &mut Vec<AdminConnection>) {
+    let capacity = admin_connections(descriptor_limit()).min(CONNECTIONS_MAX);
     loop {
         // Lets the tasks read the requests that have arrived, so that their phases are current.
         tokio::task::yield_now().await;
         open.retain(|it| !it.task.is_finished());
-        if open.len() < CONNECTIONS_MAX {
+        if open.len() < capacity {
             return;
         }
         match next_to_close(&Vec::from_iter(open.iter().map(|it| (it.host, it.phase.get())))) {

@@ -1,6 +1,7 @@
 //! The event loop of one core. The loop passes events to the core's shard and executes the shard's
 //! effects, but makes no decisions itself. One iteration of the loop is called a turn.
 
+mod files;
 mod probing;
 mod questions;
 mod registry;
@@ -26,7 +27,6 @@ pub(super) use self::securing::{Handshake, LoginDone, LoginPool, LoginWork};
 pub(super) use self::sending::SendLimits;
 use self::sending::Sending;
 use super::arrival::PollWatch;
-use super::blocking::for_ring;
 use super::claim::ListeningSocket;
 use super::clock;
 use super::connect::{ConnectFailure, OpenedSocket, Securing};
@@ -47,7 +47,7 @@ use super::slots::Slots;
 use super::socket::{Moved, Socket};
 use super::wake::Waker;
 use super::workers::{Done, Door, Work};
-use crate::io::{DiskOp, DiskRequest, FileHandle};
+use crate::io::FileHandle;
 use crate::metrics::Histogram;
 use crate::request::PushedMetrics;
 use crate::shard::{Effect, Exit, Input, Pulse, Shard, TransferredConnection};
@@ -458,9 +458,11 @@ impl Pump {
     fn done(&mut self, now: Now, done: Done) {
         let input = match done {
             Done::ForShard(input) => input,
-            Done::Warm { connection, device_bytes } => {
+            Done::Warm { connection, device_bytes, borrowed: _borrowed } => {
                 return self.warmed(now, connection, device_bytes);
             }
+            Done::FileLost { connection } => return self.abandon_response(now, connection),
+            Done::Reopened(request) => return self.start_on_open_file(now, request),
             Done::Connected { connection: token, result } => {
                 let connection = ConnectionId::new(token);
                 match result {
@@ -591,6 +593,10 @@ impl Pump {
                 Err(rustix::io::Errno::AGAIN) => return,
                 // This client is gone, but others may be queued.
                 Err(rustix::io::Errno::CONNABORTED | rustix::io::Errno::INTR) => continue,
+                Err(error @ (rustix::io::Errno::MFILE | rustix::io::Errno::NFILE)) => {
+                    self.core.door.close_idle_files();
+                    return self.accept_later(now, error);
+                }
                 Err(error) => return self.accept_later(now, error),
             };
             if self.core.security.is_closed(&self.core.listeners[index].listener) {
@@ -705,20 +711,6 @@ impl Pump {
             }
             self.effects = effects;
         }
-    }
-
-    fn start_disk_request(&mut self, now: Now, DiskRequest { owner, token, op }: DiskRequest) {
-        let for_worker = match op {
-            DiskOp::Sync { file } => return self.sync(now, (owner, token), file),
-            // The kernel may queue the allocations of unrelated files behind each other, by a hash
-            // of their inodes. One on a hung disk would then block those on the others.
-            DiskOp::Allocate { .. } if self.core.door.devices() > 1 => op,
-            op => match for_ring(op) {
-                Ok(op) => return self.driver.start((owner, token), op),
-                Err(op) => op,
-            },
-        };
-        self.core.door.order(Work::Disk { owner, token, op: for_worker });
     }
 
     fn effect(&mut self, now: Now, effect: Effect) {

@@ -127,8 +127,8 @@ fn an_address_on_the_command_line_replaces_the_listeners_of_the_file() {
 fn connections_are_limited_together_not_by_core() {
     let folder = Folder::on_disk();
     let broker = begun_after(&folder, "ulimit -n 200", &["--cores", "2"]).greeted().unwrap();
-    // Three quarters of the descriptors are for connections; leave one for a closing connection.
-    let mut open: Vec<Client> = (0..149).map(|_| Client::connect(broker.address)).collect();
+    // The budget has room for 99 clients; leave one for a closing connection.
+    let mut open: Vec<Client> = (0..98).map(|_| Client::connect(broker.address)).collect();
     for client in &mut open {
         client.submit(12, &MetadataRequest::default()).unwrap();
         client.frame();

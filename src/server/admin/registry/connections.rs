@@ -6,14 +6,12 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Resource, getrlimit};
 use tokio::task::AbortHandle;
 
 use crate::admin::lock;
 use crate::admin::places::ConnectionPhase;
+use crate::descriptors::{descriptor_limit, registry_connections};
 
-const CONNECTIONS_MAX: u64 = 4096;
-const CONNECTIONS_MIN: u64 = 8;
 pub(super) const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// Time limit for the head of the first request, for a body, and for the wait in a queue.
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -62,11 +60,8 @@ pub(super) struct RegistryConnections {
 }
 
 impl RegistryConnections {
-    /// Takes at most an eighth of the descriptors. Kafka's clients may take three quarters, and the
-    /// broker needs the rest for files.
     pub(super) fn within_descriptor_limit() -> Self {
-        let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-        let capacity = (limit / 8).clamp(CONNECTIONS_MIN, CONNECTIONS_MAX) as usize;
+        let capacity = registry_connections(descriptor_limit());
         Self { open: Vec::new(), capacity, swept: Instant::now() }
     }
 
