@@ -227,13 +227,27 @@ impl SharedState {
         let path = &order.log_file;
         let file = File::open(&**path)
             .map_err(|error| BucketError::Failed(format!("{path} cannot be read: {error}")))?;
-        let mut source = LocalSegment { file, order, pacer: &self.upload_pacer };
+        let snapshot = match fs::read(&*order.snapshot_file) {
+            // The snapshot may well exist, so the segment must not go without it.
+            Err(error) if is_out_of_descriptors(&error) => {
+                let path = &order.snapshot_file;
+                return Err(BucketError::Failed(format!("{path} cannot be read: {error}")));
+            }
+            read => read.ok(),
+        };
+        let mut source = LocalSegment { file, snapshot, order, pacer: &self.upload_pacer };
         upload(&*self.store, &mut source, order).map(|it| BucketDone::Uploaded(Box::new(it)))
     }
 }
 
+fn is_out_of_descriptors(error: &std::io::Error) -> bool {
+    use rustix::io::Errno;
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
+}
+
 struct LocalSegment<'a> {
     file: File,
+    snapshot: Option<Vec<u8>>,
     order: &'a SegmentUpload,
     pacer: &'a Pacer,
 }
@@ -252,6 +266,6 @@ impl SegmentSource for LocalSegment<'_> {
     }
 
     fn snapshot(&mut self) -> Option<Vec<u8>> {
-        fs::read(&*self.order.snapshot_file).ok()
+        self.snapshot.take()
     }
 }
