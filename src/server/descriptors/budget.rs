@@ -18,8 +18,10 @@ const REGISTRY_DESCRIPTORS: usize = 16;
 /// One connection for each thread that calls the bucket.
 const BUCKET_CONNECTIONS_MAX: usize = 88;
 const CACHE_FILES_MAX: usize = 8192;
-/// The files that a core writes all the time on a disk: those of its write-ahead log.
-const BUSY_FILES_PER_LOG: usize = 4;
+/// With many cores, files get more than their quarter: this many for each write-ahead log, whose
+/// newest file must stay open.
+const FILES_PER_LOG_WANTED: usize = 4;
+const FILES_PER_LOG_MIN: usize = 2;
 const DEVICE_FILES_MIN: usize = 4;
 /// Under a low limit, files get less than their quarter so that this many clients can connect. Too
 /// few files only slow the broker down, but too few connections lock clients out.
@@ -104,8 +106,9 @@ impl DescriptorBudget {
     pub(crate) fn divide(limit: usize, users: DescriptorUsers) -> Option<Self> {
         let rest = limit.checked_sub(users.set_aside(limit))?;
         let beside_clients = rest.saturating_sub(Slots::descriptors_for(CLIENTS_WANTED));
-        let busy = BUSY_FILES_PER_LOG * users.cores * users.devices;
-        let files = beside_clients.clamp(rest / 8, rest / 4).max(busy.min(rest / 2));
+        let for_logs = |each: usize| (each * users.cores * users.devices).min(rest / 2);
+        let files_min = for_logs(FILES_PER_LOG_MIN).max(rest / 8);
+        let files = beside_clients.clamp(files_min, for_logs(FILES_PER_LOG_WANTED).max(rest / 4));
         let device_files = (files / users.devices).max(DEVICE_FILES_MIN);
         let clients = Slots::clients_within(rest.checked_sub(device_files * users.devices)?);
         let budget = Self { clients, device_files, cache_files: cache_files(limit) };
