@@ -12,6 +12,7 @@ use smallvec::SmallVec;
 
 use super::arrival::ReadClock;
 use super::cached_pages::PIECE_BYTES;
+use super::descriptors::{FileUse, ReopenableFile};
 use super::file::RuntimeFile;
 use super::pump::Handshake;
 use super::slots::OutgoingSlot;
@@ -229,9 +230,12 @@ impl Socket {
     }
 
     fn send_file(&self, file: &FileHandle, position: u64, len: u64) -> Moved {
-        let source = RuntimeFile::of(file);
+        let Some(borrowed) = ReopenableFile::try_borrow(file, FileUse::Read) else {
+            return Moved::Cold { file: file.clone(), position, len };
+        };
+        let source = RuntimeFile::of(&borrowed);
         let piece = len.min(PIECE_BYTES - position % PIECE_BYTES);
-        if !RuntimeFile::cached(file).have(source, position, piece) {
+        if !RuntimeFile::cached(&borrowed).have(source, position, piece) {
             return Moved::Cold { file: file.clone(), position, len };
         }
         let mut offset = position;
@@ -282,9 +286,12 @@ fn send_encrypted(
     let encrypted = match front {
         _ if stream.unsent_bytes > 0 => Ok(()),
         Some(Piece::File { file, position, len }) => {
-            let source = RuntimeFile::of(file);
+            let Some(borrowed) = ReopenableFile::try_borrow(file, FileUse::Read) else {
+                return Moved::Cold { file: file.clone(), position, len };
+            };
+            let source = RuntimeFile::of(&borrowed);
             let piece = len.min(PIECE_BYTES - position % PIECE_BYTES).min(room as u64);
-            if !RuntimeFile::cached(file).have(source, position, piece) {
+            if !RuntimeFile::cached(&borrowed).have(source, position, piece) {
                 return Moved::Cold { file: file.clone(), position, len };
             }
             let plain = &mut scratch.buffer()[..piece as usize];

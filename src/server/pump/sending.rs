@@ -93,9 +93,8 @@ impl SendLimits {
     }
 
     fn paces(&self, file: &FileHandle) -> bool {
-        let is_paced = |stat: rustix::fs::Stat| self.paced_devices.contains(&stat.st_dev);
-        !self.paced_devices.is_empty()
-            && rustix::fs::fstat(RuntimeFile::of(file)).is_ok_and(is_paced)
+        let is_paced = |device| self.paced_devices.contains(&device);
+        !self.paced_devices.is_empty() && RuntimeFile::file_system(file).is_some_and(is_paced)
     }
 }
 
