@@ -26,6 +26,8 @@ bugs! {
     RefuseWhileDeposed,
     /// Acknowledges the retry of a batch that is not yet replicated.
     AnswerDuplicateUnreplicated,
+    /// Takes a batch for a retry if an earlier transaction has used its sequence numbers.
+    TakeNewRecordsForRetry,
     /// Lets reads go past the high watermark, up to the locally durable end.
     ReadUnreplicated,
     /// Balances the numbers of replicas, although the setting asks for their bytes.

@@ -183,6 +183,7 @@ pub(super) struct Model {
     /// Set if topics have a `compression.type`, so that the broker recompresses large batches on
     /// worker threads. Producers then also check with ListOffsets that their writes are visible.
     pub(super) recompresses: bool,
+    pub(super) has_careless_producers: bool,
     /// Set if partitions are replicated: logs may be truncated, and a batch may get an error
     /// although it stays in the log.
     pub(super) has_replicas: bool,

@@ -113,6 +113,9 @@ features! {
     RecreatedSource "recreated-source" [0, 0, 0, 35],
     /// An empty cluster takes the addresses of the source.
     WipedSource "wiped-source" [0, 0, 0, 15],
+    /// Some producers send no timestamps, and transactional ones reuse the sequence numbers of
+    /// aborted batches.
+    CarelessProducers "careless-producers" [25, 25, 25, 0],
 }
 
 /// Features that no run of `kinds` has all together, except a run that also has `unless`.

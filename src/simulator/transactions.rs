@@ -103,10 +103,11 @@ pub struct TransactionCounts {
     pub(super) copied: u64,
     pub(super) unstable: u64,
     pub(super) exhausted: u64,
+    pub(super) reused: u64,
 }
 
 impl TransactionCounts {
-    pub(super) fn named(&self) -> [(&'static str, u64); 7] {
+    pub(super) fn named(&self) -> [(&'static str, u64); 8] {
         [
             ("transactions committed", self.committed),
             ("transactions aborted", self.aborted),
@@ -115,6 +116,7 @@ impl TransactionCounts {
             ("records copied", self.copied),
             ("offsets unstable", self.unstable),
             ("producer ids exhausted", self.exhausted),
+            ("sequences reused", self.reused),
         ]
     }
 }

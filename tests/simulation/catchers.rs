@@ -149,6 +149,7 @@ pub(crate) fn catchers(bug: Bug) -> &'static [&'static str] {
         Bug::AcknowledgeBeforeCommit => &["acknowledged", "shown", "recovery", "read_back"],
         // Records expire early, or the producer state that detects duplicates does.
         Bug::BelieveClock => &["acknowledged", "shown", "answers", "duplicates"],
+        Bug::TakeNewRecordsForRetry => &["acknowledged", "atomic", "isolated", "answers"],
         // Clients rarely notice; an assertion in the broker does.
         Bug::AnswerDuplicateEarly => &[ASSERTION],
         // "answers": a consumer fetches past lost records that it has already seen. Where log

@@ -20,7 +20,7 @@ use crate::protocol::{Array, ErrorCode, Records};
 use crate::record::{
     BatchBuilder, BatchHeader, BatchOptions, Codec, Compression, Header, NewRecord, seal,
 };
-use crate::types::{ProducerEpoch, ProducerId, Uuid};
+use crate::types::{ProducerEpoch, ProducerId, Timestamp, Uuid};
 
 const IN_FLIGHT_MAX: usize = 5;
 /// Produce requests name topics by their ids from this version on.
@@ -483,7 +483,8 @@ pub(super) fn append_record(
 ) {
     let mut value = identity.encode().to_vec();
     value.resize(12 + view.prng.below(padding_bytes_max) as usize, identity.number as u8);
-    let timestamp = view.timestamp;
+    let is_untimed = view.model.has_careless_producers && identity.client % 2 == 1;
+    let timestamp = if is_untimed { Timestamp::NONE } else { view.timestamp };
     let (key, header) = (identity.key(), identity.encode());
     let headers = [Header { key: IDENTITY_HEADER, value: Some(&header) }];
     let record = match view.model.cleanup.compacts() {

@@ -159,6 +159,7 @@ impl<'a> ClusterWorld<'a> {
             strangers: Strangers::new(plan),
             as_stranger: None,
             model: Model {
+                has_careless_producers: plan.has(Feature::CarelessProducers),
                 cleanup: layout.cleanup,
                 shares: ShareModel::new(&layout.shares),
                 has_replicas: true,

@@ -234,6 +234,7 @@ impl World {
                 cleanup,
                 shares,
                 recompresses: compression.is_some(),
+                has_careless_producers: plan.has(Feature::CarelessProducers),
                 ..Model::default()
             },
             replicas: replicas::Replicas::default(),

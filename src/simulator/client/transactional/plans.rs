@@ -7,7 +7,7 @@ use super::{INPUT, MILLISECOND, OUTPUT};
 use crate::client::producer::append_record;
 use crate::client::{FLEETING, View};
 use crate::model::Identity;
-use crate::record::{BatchBuilder, BatchOptions, Codec, Compression, Producer};
+use crate::record::{BatchBuilder, BatchHeader, BatchOptions, Codec, Compression, Producer};
 use crate::transactions::{KnownTransaction, OffsetWrite, TransactionNumber};
 use crate::types::{ProducerEpoch, ProducerId};
 
@@ -56,6 +56,8 @@ pub(super) struct TransactionPlan {
     pub(super) partitions: BTreeSet<NamedPartition>,
     /// The next sequence of each partition in this epoch.
     pub(super) sequences: BTreeMap<NamedPartition, i32>,
+    /// The partitions in which this epoch has used a sequence number twice.
+    pub(super) reused: BTreeSet<NamedPartition>,
     next_record: Identity,
 }
 
@@ -67,6 +69,7 @@ impl TransactionPlan {
             number: 0,
             partitions: BTreeSet::new(),
             sequences: BTreeMap::new(),
+            reused: BTreeSet::new(),
             next_record: Identity { client, number: 0 },
         }
     }
@@ -135,8 +138,28 @@ impl TransactionPlan {
                 self.steps.push_back(ProducerStep::Pause { nanos: view.prng.below(MILLISECOND) });
                 self.abort_in_doubt();
             }
-            chance => self.steps.push_back(ProducerStep::End { commit: chance >= 35 }),
+            18..35 => {
+                if view.model.has_careless_producers && !self.session.is_v2() {
+                    self.reuse_last_sequence(view);
+                }
+                self.steps.push_back(ProducerStep::End { commit: false });
+            }
+            _ => self.steps.push_back(ProducerStep::End { commit: true }),
         }
+    }
+
+    /// Gives the sequence numbers of the last batch to the next transaction, as librdkafka does if
+    /// it aborts before it has that batch's response.
+    fn reuse_last_sequence(&mut self, view: &mut View<'_>) {
+        let last = self.steps.iter().rev().find_map(|step| match step {
+            ProducerStep::Produce(batches) => batches.last(),
+            _ => None,
+        });
+        let Some(batch) = last else { return };
+        let header = BatchHeader::decode(&batch.bytes).expect("it was built here");
+        self.sequences.insert(batch.partition, header.base_sequence);
+        self.reused.insert(batch.partition);
+        view.model.transactions.counts.reused += 1;
     }
 
     /// Plans an abort while batches of the transaction may still be in flight. The producer then

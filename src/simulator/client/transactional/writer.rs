@@ -237,6 +237,7 @@ impl TransactionWriter {
         let is_exhausted = before != NO_PRODUCER && next.0 != before.0;
         view.model.transactions.counts.exhausted += u64::from(is_exhausted);
         self.plan.sequences.clear();
+        self.plan.reused.clear();
         Ok(())
     }
 
@@ -274,6 +275,13 @@ impl TransactionWriter {
         match ErrorCode::from_code(result.error_code) {
             Some(ErrorCode::None) => {}
             _ if partition.0 == FLEETING => return Ok(StepOutcome::Failed),
+            // The broker may be unable to tell the new batch from a retry, and the batches after it
+            // then have a gap. The transaction aborts, so nothing is lost.
+            Some(ErrorCode::UnknownProducerId | ErrorCode::OutOfOrderSequenceNumber)
+                if self.plan.reused.contains(&partition) =>
+            {
+                return Ok(StepOutcome::Failed);
+            }
             // An earlier batch has failed permanently, so this gap in the sequence numbers is
             // expected.
             Some(ErrorCode::OutOfOrderSequenceNumber) if self.outcome == StepOutcome::Failed => {

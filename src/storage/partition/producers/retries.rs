@@ -21,6 +21,7 @@
 use core::num::NonZeroU32;
 
 use super::{ProducerBatch, ProducerEntry, SequenceCheck, follows};
+use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, TimestampType};
 
 impl ProducerBatch {
@@ -66,6 +67,7 @@ impl ProducerEntry {
     ) -> SequenceCheck {
         let has_ended = |batch: &ProducerBatch| {
             header.attributes.is_transactional()
+                && !planted(Bug::TakeNewRecordsForRetry)
                 && self.transaction_first_offset.is_none_or(|first| batch.last_offset < first)
         };
         let (ended, current) = self.batches.split_at(self.batches.partition_point(has_ended));
