@@ -103,6 +103,8 @@ pub enum Event {
     },
     /// New connections are waiting because of `max.connections` or `max.connection.creation.rate`.
     ConnectionsWait,
+    /// Producers have been waiting for a second, because `memory.bytes` is used up.
+    ProducersWaitForMemory,
     /// Part of a partition's log cannot be read.
     LogDamaged {
         /// The partition's directory.

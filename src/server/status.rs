@@ -228,6 +228,9 @@ pub struct CoreStatus {
     pub waiting_for_room: usize,
     /// Bytes of memory that hold the partitions' newest records.
     pub tail_bytes: usize,
+    /// For how long producers have been waiting for memory; zero below a second.
+    #[serde(default)]
+    pub memory_wait_millis: u64,
 }
 
 /// The requests of one API.
@@ -397,6 +400,7 @@ impl CoreStatus {
             waiting_requests: shard.waiting_requests,
             waiting_for_room: shard.waiting_for_room,
             tail_bytes: shard.memory.tails,
+            memory_wait_millis: shard.memory_wait.as_millis() as u64,
         }
     }
 }

@@ -259,6 +259,11 @@ impl MemoryRange {
         Arc::strong_count(&self.memory) == 1
     }
 
+    /// The address of the allocation, and the index of this range's first byte in it.
+    pub fn allocation(&self) -> (usize, usize) {
+        (self.memory.start.addr().get(), self.start as usize)
+    }
+
     /// The size of the allocation that this range keeps alive.
     pub fn pinned_bytes(&self) -> usize {
         self.memory.layout.size()

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use super::pipeline::Inserted;
 use crate::io::{BLOCK_BYTES, Buffer, FileHandle, MemoryRange};
 use crate::metrics::Mark;
 
@@ -98,6 +99,39 @@ impl Outbox {
     pub fn push_file(&mut self, file: FileHandle, position: u64, len: u64) {
         self.bytes += len;
         self.segments.push_back(Segment::File { file, position, len });
+    }
+
+    /// Exchanges each memory range for which `replacement` returns parts with the same bytes. The
+    /// driver may have begun to send the range: it counts only bytes.
+    pub fn replace_memory<P: Iterator<Item = Inserted>>(
+        &mut self,
+        mut replacement: impl FnMut(&MemoryRange) -> Option<P>,
+    ) {
+        if self.pinned_bytes == 0 {
+            return;
+        }
+        let bytes = self.bytes;
+        for _ in 0..self.segments.len() {
+            let segment = self.segments.pop_front().expect("they were counted");
+            if let Segment::Memory(range) = &segment
+                && let Some(parts) = replacement(range)
+            {
+                self.bytes -= range.len() as u64;
+                self.pinned_bytes -= range.len() as u64;
+                parts.for_each(|part| self.push(part));
+            } else {
+                self.segments.push_back(segment);
+            }
+        }
+        assert_eq!(self.bytes, bytes, "the client has been told the length of its response");
+    }
+
+    #[inline]
+    pub(super) fn push(&mut self, part: Inserted) {
+        match part {
+            Inserted::Memory(range) => self.push_memory(range),
+            Inserted::File { file, position, len } => self.push_file(file, position, len),
+        }
     }
 
     /// Marks the current end of the queue as the end of a response.

@@ -53,10 +53,7 @@ pub fn write_out(mark: Mark, bytes: &[u8], inserted: InsertedParts, outbox: &mut
     for (place, part) in inserted {
         outbox.write(|own| own.extend_from_slice(&bytes[at..place]));
         at = place;
-        match part {
-            Inserted::Memory(range) => outbox.push_memory(range),
-            Inserted::File { file, position, len } => outbox.push_file(file, position, len),
-        }
+        outbox.push(part);
     }
     outbox.write(|own| own.extend_from_slice(&bytes[at..]));
     outbox.mark(mark);
@@ -138,6 +135,25 @@ impl Pipeline {
         self.slots[index] =
             response.map_or(Slot::Silent, |response| Slot::Ready(Box::new(response)));
         self.flush(outbox);
+    }
+
+    /// As [`Outbox::replace_memory`], for the responses that wait for earlier ones.
+    pub fn replace_memory<P: Iterator<Item = Inserted>>(
+        &mut self,
+        mut replacement: impl FnMut(&MemoryRange) -> Option<P>,
+    ) {
+        for slot in &mut self.slots {
+            let Slot::Ready(response) = slot else { continue };
+            for (place, part) in std::mem::take(&mut response.inserted) {
+                if let Inserted::Memory(range) = &part
+                    && let Some(parts) = replacement(range)
+                {
+                    response.inserted.extend(parts.map(|part| (place, part)));
+                } else {
+                    response.inserted.push((place, part));
+                }
+            }
+        }
     }
 
     fn advance(&mut self) {

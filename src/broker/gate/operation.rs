@@ -9,6 +9,7 @@ use crate::connection::Turn;
 use crate::controller;
 use crate::handlers::fetch::{Fetch, FollowerFetch};
 use crate::handlers::produce::Produce;
+use crate::log::Parts;
 use crate::metrics::{Stamps, Times};
 use crate::partitions::{Answer, BatchRejection, OperationId};
 use crate::protocol::{ApiKey, ErrorCode};
@@ -67,6 +68,16 @@ impl Kind {
             // Not counted here: this memory is bounded by the size limit of the fetch session.
             Self::FollowerFetch(_) => Some(0),
             Self::Other(pending) => pending.memory_bytes(),
+        }
+    }
+
+    /// Shows `visit` the records that the request has gathered for its response.
+    pub fn visit_records(&mut self, visit: &mut dyn FnMut(&mut Parts)) {
+        match self {
+            Self::Produce(_) => {}
+            Self::Fetch(fetch) => fetch.records().for_each(visit),
+            Self::FollowerFetch(fetch) => fetch.records().for_each(visit),
+            Self::Other(pending) => pending.visit_records(visit),
         }
     }
 

@@ -8,7 +8,7 @@ use crate::coordinator::group;
 use crate::coordinator::share::ShareResponse;
 use crate::coordinator::transaction::TransactionResponse;
 use crate::io::MemoryRange;
-use crate::log::{AbortedTransaction, BatchRuns, Parts, TimestampTarget};
+use crate::log::{AbortedTransaction, BatchRuns, Parts, SegmentRange, TimestampTarget};
 use crate::protocol::ErrorCode;
 use crate::record::BatchHeader;
 use crate::replication::{FetchPosition, FollowerId};
@@ -55,6 +55,8 @@ pub enum Ask {
     },
     /// An [`Ask::Read`] of a consumer that may read from a follower (KIP-392).
     ReadFromRack { rack: Arc<str>, read: Box<Self> },
+    /// Find the bytes of evicted chunks again. Any replica answers.
+    ReadRange(Box<SegmentRange>),
     /// Record a follower's position, and read from there.
     Replicate(Box<FollowerRead>),
     /// Wake a fetch once [`ReadResult::visible_bytes`] reaches `bytes`.
@@ -238,7 +240,7 @@ pub struct PartitionSize {
 pub enum Answer {
     /// Answers [`Ask::Append`] and [`Ask::EndTransaction`].
     Appended(AppendAnswer),
-    /// Answers [`Ask::Read`].
+    /// Answers [`Ask::Read`] and [`Ask::ReadRange`].
     Read(Result<ReadResult, AskError>),
     /// Answers an [`Ask::Replicate`] that returns no records. If `is_idle` is set, the partition
     /// need not be read again until it notifies the follower's fetch session of a change.

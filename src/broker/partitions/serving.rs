@@ -89,6 +89,10 @@ impl Partitions<'_> {
                 appended(self.store.append_conditionally(slot, &header, &body, reply, self.now))
             }
             Ask::ReadFromRack { rack, read } => self.read_from_rack(slot, &rack, &read, reply),
+            Ask::ReadRange(range) => match self.store.read_range(slot, *range, reply) {
+                ReadOutcome::Done(answer) => self.answer_read(id, reply, answer),
+                ReadOutcome::Pending => None,
+            },
             Ask::Bounds { current_leader_epoch } => {
                 let checked = check_leader(partition, current_leader_epoch);
                 Some(Answer::Bounds(checked.map(|()| bounds(partition))))
@@ -503,7 +507,7 @@ fn not_here(ask: &Ask, is_offline: bool) -> Option<Answer> {
         | Ask::EndTransaction(_)
         | Ask::RefuseUnchecked(_) => Some(AppendError::NotHere.into()),
         Ask::RefuseUnreplicated(_) => Some(AppendError::NotEnoughReplicas.into()),
-        Ask::Read { .. } | Ask::ReadFromRack { .. } | Ask::Replicate(_) => {
+        Ask::Read { .. } | Ask::ReadFromRack { .. } | Ask::ReadRange(_) | Ask::Replicate(_) => {
             Some(Answer::Read(Err(error)))
         }
         Ask::Bounds { .. } | Ask::Latest { .. } => Some(Answer::Bounds(Err(error))),

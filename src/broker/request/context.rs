@@ -11,7 +11,7 @@ use crate::balance::ShardVotes;
 use crate::calls;
 use crate::calls::ProducerIds;
 use crate::controller::{self, Allowance, Command};
-use crate::log::Part;
+use crate::log::{Part, Parts};
 use crate::metadata::Image;
 use crate::partitions::{
     Answer, Ask, CoordinatorRequest, OperationId, PartitionService, Partitions, ShardView,
@@ -288,6 +288,10 @@ pub trait Pending: Debug + Send {
 
     /// Runs when the request's connection closes before the response.
     fn abandon(&mut self, _ctx: &mut Context<'_>) {}
+
+    /// Shows `visit` the records that the request has gathered for its response, so that the memory
+    /// of tails can be taken back from it.
+    fn visit_records(&mut self, _visit: &mut dyn FnMut(&mut Parts)) {}
 
     /// Approximate memory use of the pending request. With `None` the shard estimates the use from
     /// the request size. That suits requests to the controller, whose command holds a copy of the

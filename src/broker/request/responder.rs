@@ -31,6 +31,16 @@ impl SharedFrame {
     }
 }
 
+impl From<Part> for Inserted {
+    #[inline]
+    fn from(part: Part) -> Self {
+        match part {
+            Part::Memory(range) => Self::Memory(range),
+            Part::File { file, position, len } => Self::File { file, position, len },
+        }
+    }
+}
+
 impl Responder {
     /// Turns the written response into a frame that other connections can send too. Everything
     /// after the first `OWN_HEAD_BYTES` moves into shared memory.
@@ -101,15 +111,7 @@ impl Responder {
             while left > 0 {
                 let part = self.parts.pop_front().expect("the parts fill the cuts");
                 left = left.checked_sub(part.len()).expect("no part reaches over a cut");
-                inserted.push((
-                    cut.position,
-                    match part {
-                        Part::Memory(range) => Inserted::Memory(range),
-                        Part::File { file, position, len } => {
-                            Inserted::File { file, position, len }
-                        }
-                    },
-                ));
+                inserted.push((cut.position, part.into()));
             }
         }
         assert!(self.parts.is_empty(), "every part has its cut");

@@ -6,7 +6,7 @@ use super::delivery::{DeliveryHost, LETTERS_DISK};
 use super::objectives::ObjectiveHost;
 use super::replica_host::{MIRROR_DISK, PROBE_DISK};
 use super::tiering::TieringHost;
-use super::{Effect, Message, Shard, directories, moves};
+use super::{Effect, Message, Shard, directories, moves, readers};
 use crate::controller::{self, Command};
 use crate::coordinator::transaction::TransactionResponse;
 use crate::io::DiskResult;
@@ -240,6 +240,7 @@ impl Shard {
             }
             Destination::Verification => self.batch_verified(now, reply.key, answer),
             Destination::Lookup => self.lookups.looked_up(answer),
+            Destination::Recall => readers::answered(&mut self.service, reply.key, answer),
             Destination::Compaction | Destination::ProducerIds => {
                 unreachable!("it asks no partition")
             }
@@ -396,6 +397,7 @@ impl Shard {
             Message::Balance(message) => self.balance_message(now, from, *message),
             Message::Answer { reply, answer } => self.deliver(now, reply, answer),
             Message::Readable { fetch } => self.look_again(now, fetch),
+            Message::Recall(recall) => self.release_chunks(now, &recall),
             Message::Followed(wake) => self.service.leading_mut().sessions.wake(wake),
             Message::Relay(leader, it) => self.replica_host().relayed(now, from, leader, *it),
             Message::Delegation(message) => self.peer_message(now, from, *message),

@@ -39,7 +39,7 @@ const STALL_MAX: Duration = Duration::from_secs(120);
 const LEFT_MAX: Duration = Duration::from_secs(30);
 /// Interval between scans for idle and stalled connections.
 const SWEEP: Duration = Duration::from_secs(5);
-/// The scan interval while requests wait for response memory.
+/// The scan interval while requests wait for memory.
 const SWEEP_SOON: Duration = Duration::from_millis(200);
 /// Unsent responses may use 1/2 of the connections' memory.
 const UNSENT_SHARE: usize = 2;
@@ -359,8 +359,8 @@ impl Connections {
                 && !open.outbox.is_empty()
                 && !open.flushing
                 && now.since(open.last_active) > stall_max;
-            // Do not count fetched records: the partition holds them, so a disconnect would not
-            // free their memory.
+            // Do not count fetched records: they are in the memory of the tails, which takes them
+            // back by itself (`readers.rs`).
             let shared_bytes = if open.holds_shared { open.unsent_bytes() } else { 0 };
             let held = open.counted_bytes as u64 + shared_bytes;
             (is_stalled && held > LARGE_RESPONSE_BYTES as u64).then_some((Reverse(held), *id))
@@ -368,6 +368,10 @@ impl Connections {
         let mut holders: Vec<_> = holders.collect();
         holders.sort_unstable();
         holders.into_iter().map(|(_, id)| id).collect()
+    }
+
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (ConnectionId, &mut Connection)> {
+        self.connections.iter_mut().map(|(_, (id, open))| (*id, open))
     }
 
     pub(super) fn sessions(&self) -> impl Iterator<Item = &Session> {

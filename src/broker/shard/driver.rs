@@ -282,6 +282,7 @@ impl Shard {
         let lent_bytes = self.lent_bytes();
         let mut reporter = Reporter {
             pool_limits: Pool::ALL.map(|it| self.pool_limit(it) as usize),
+            memory_wait: self.memory_wait.length(),
             scope,
             history: &mut self.history,
             view: &self.view,

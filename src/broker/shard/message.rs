@@ -8,6 +8,7 @@ use super::objectives::DeliveryNote;
 use super::replica_host::DiskNews;
 use crate::controller;
 use crate::io::DiskError;
+use crate::log::Recall;
 use crate::metadata::Image;
 use crate::node::{EarlierLog, FoundDirectory};
 use crate::partitions::delivery::DeliveryQuestion;
@@ -42,6 +43,8 @@ pub enum Message {
     Readable {
         fetch: u64,
     },
+    /// The sender takes these chunks of its tails back from the receiver's responses.
+    Recall(Arc<Recall>),
     /// A partition has changed, and a follower's fetch session on the receiving shard is waiting
     /// for that.
     Followed(FollowerWake),

@@ -31,12 +31,14 @@ mod first_shard;
 mod images;
 mod input;
 mod logins;
+mod memory_wait;
 mod message;
 mod moves;
 mod objectives;
 mod pools;
 mod pulse;
 mod quota_hub;
+mod readers;
 mod recovery;
 mod refusals;
 mod replica_host;
@@ -66,6 +68,7 @@ use self::delivery::Delivery;
 use self::effect::Effects;
 use self::images::PendingImages;
 use self::logins::Logins;
+use self::memory_wait::MemoryWait;
 use self::objectives::Objectives;
 use self::recovery::Startup;
 use self::replica_host::{Following, ShardHealth};
@@ -180,6 +183,7 @@ pub struct Shard {
     objectives: Objectives,
     lookups: Lookups,
     history: ReportHistory,
+    memory_wait: MemoryWait,
 
     /// Present only on the first shard.
     director: Option<Director>,
@@ -269,6 +273,7 @@ impl Shard {
             objectives: Objectives::default(),
             lookups: Lookups::default(),
             history: ReportHistory::default(),
+            memory_wait: MemoryWait::default(),
             director,
             node: None,
         }
@@ -364,6 +369,9 @@ impl Shard {
             self.tick_security(now);
         }
         self.admission.decide(now, &mut self.effects);
+        if self.service.store().recall_deadline().is_some_and(|due| due <= now.instant) {
+            readers::review(now, &self.view, &mut self.service, &mut self.effects);
+        }
         self.service.store_mut().tick(now);
         if self.delivery.deadline().is_some_and(|due| due <= now.instant) {
             self.with_delivery(now, |host| host.tick());
@@ -423,6 +431,7 @@ impl Shard {
         }
         let mut deadline = earlier(self.operations.deadline(), self.connections.deadline());
         deadline = earlier(deadline, self.service.store().deadline());
+        deadline = earlier(deadline, self.service.store().recall_deadline());
         deadline = earlier(deadline, self.coordinators.deadline());
         deadline = earlier(deadline, self.delivery.deadline());
         deadline = earlier(deadline, self.tiering.deadline());

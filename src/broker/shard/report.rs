@@ -74,6 +74,8 @@ pub struct Report {
     pub waiting_appends: usize,
     /// Appends and connections that wait for room in the store.
     pub waiting_for_room: usize,
+    /// For how long producers have been waiting for memory; zero below a second.
+    pub memory_wait: Duration,
     pub memory: MemoryReport,
     /// Commits of the write-ahead log.
     pub wal_commits: u64,
@@ -241,6 +243,8 @@ pub struct MemoryReport {
     pub lent: usize,
     /// The partitions' newest records, which are kept in memory.
     pub tails: usize,
+    /// The part of `tails` that only unsent responses keep.
+    pub held: usize,
     /// The shard's share of the broker's limit for `tails`.
     pub tails_max: usize,
     pub pool_limits: [usize; Pool::ALL.len()],
@@ -310,6 +314,7 @@ impl ReportHistory {
 /// The state that a [`Report`] is built from.
 pub(super) struct Reporter<'a> {
     pub(super) pool_limits: [usize; Pool::ALL.len()],
+    pub(super) memory_wait: Duration,
     pub(super) scope: &'a ReportScope,
     pub(super) history: &'a mut ReportHistory,
     pub(super) view: &'a ShardView,
@@ -342,10 +347,12 @@ impl Reporter<'_> {
             waiting_requests: self.operations.len(),
             waiting_appends,
             waiting_for_room: queued + self.connections.without_room.len(),
+            memory_wait: self.memory_wait,
             memory: MemoryReport {
                 requests: self.connections.permits.bytes_used(),
                 lent,
                 tails: store.tail_bytes(),
+                held: store.held_bytes(),
                 tails_max: store.tail_share_bytes(),
                 pool_limits: self.pool_limits,
             },

@@ -2,14 +2,16 @@
 //! and the memory of unsent responses (`unsent.rs`). Requests from other nodes are exempt from
 //! both.
 
-use super::Shard;
 use super::backlog::Work;
 use super::refusals::Disconnect;
+use super::{Shard, readers};
 use crate::gate::{self, Asked, Party, Settled};
+use crate::log::Recall;
 use crate::metrics::DelayCause;
 use crate::partitions::OperationId;
 use crate::protocol::ApiKey;
 use crate::request::LARGE_RESPONSE_BYTES;
+use crate::trace::Event;
 use crate::types::{ConnectionId, Now};
 
 /// While memory is tight, reading pauses for a client with more unsent bytes than this.
@@ -195,6 +197,24 @@ impl Shard {
         }
         if !self.connections.unsent.is_tight {
             self.connections.unsent.large_apis.clear();
+        }
+        let is_waiting =
+            self.service.store().lacks_memory() || self.connections.permits.has_waiting();
+        if self.memory_wait.sample(now.instant, is_waiting) {
+            self.effects.log(Event::ProducersWaitForMemory);
+        }
+        if is_waiting {
+            self.connections.sweep_soon(now.instant);
+        }
+    }
+
+    /// Lets this shard's responses do without the recalled chunks, and closes the connections whose
+    /// responses cannot.
+    #[cold]
+    pub(super) fn release_chunks(&mut self, now: Now, recall: &Recall) {
+        for connection in readers::apply(recall, &mut self.connections, &mut self.operations) {
+            self.refuse(now, connection, Disconnect::not_reading());
+            self.close(now, connection);
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Above the limit, requests with large responses wait; small responses and requests from other
 //! nodes pass. Records are not counted here: responses only refer to them, in files or in the
-//! partitions' in-memory tails, which have their own limit.
+//! partitions' in-memory tails, which have their own limit (see `readers.rs`).
 
 use core::time::Duration;
 use std::collections::VecDeque;

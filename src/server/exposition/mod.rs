@@ -224,6 +224,9 @@ fn write_cores(page: &mut Page, reports: &[Arc<CoreReport>]) {
     write_kinds(page, "millstream_memory_bytes", help, reports, |Report { memory, .. }| {
         [("requests", memory.requests), ("lent", memory.lent), ("tails", memory.tails)]
     });
+    let help = "The part of the memory for recent data that only unsent responses keep.";
+    let held = reports.iter().map(|report| report.shard.memory.held).sum::<usize>();
+    page.single("millstream_memory_held_bytes", help, held);
     let help = "A core's present part of a limit that the cores share.";
     write_kinds(page, "millstream_core_limit_bytes", help, reports, |Report { memory, .. }| {
         Pool::ALL.map(|it| (it.name(), memory.pool_limits[it as usize]))

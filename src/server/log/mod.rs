@@ -28,6 +28,7 @@ const DIRECTORY_OFFLINE: &str =
 const DIRECTORY_REPLACED: &str = "log directory replaced: its partitions begin empty";
 const STRAY_SEGMENTS: &str = "segments that this broker did not write were set aside";
 const DEVICE_FULL: &str = "device full: produce to its partitions is refused until it has space";
+const MEMORY_WAIT: &str = "producers wait for memory: the disk does not keep up with them, or memory.bytes is too low for their number and their requests";
 const CLOCK_SET_FORWARD: &str = "the clock was set forward: for an hour, nothing is old enough to be deleted by the new time alone";
 
 /// Rate limiters shared by all shards, since a client's connections can land on any shard.
@@ -193,6 +194,7 @@ fn line(shard: ShardId, event: &Event, omitted: LeftOut) {
             let settings = "max.connections and max.connection.creation.rate";
             log!(warn, shard, "connections wait to be served: see {settings}");
         }
+        Event::ProducersWaitForMemory => log!(warn, shard, "{MEMORY_WAIT}"),
         Event::ClockSetForward { by } => log!(warn, shard, ?by, "{CLOCK_SET_FORWARD}"),
         Event::GroupsLost { partition, problem } => {
             log!(error, shard, partition = partition.get(), problem, "groups not loaded");

@@ -2,8 +2,10 @@
 //! tail). Chunks come in a few sizes, are reused, and have a bounded total.
 
 use core::time::Duration;
-use std::collections::VecDeque;
 
+use super::held::{ChunkOrigin, HeldChunks, RecallRead};
+use super::read::Parts;
+use super::recall::Recall;
 use crate::io::{BLOCK_BYTES, Buffer};
 use crate::types::Instant;
 
@@ -21,6 +23,10 @@ const GROWTH_SAVED_MAX: Duration = Duration::from_secs(1);
 /// in huge pages, each of which is faulted in at once, and partitions with equal loads need their
 /// chunks at the same moment. Without this spacing they would stall the shard together.
 const NEW_LARGEST_SPACING_BYTES: usize = 1 << 20;
+
+/// Returned chunks are sorted into the free lists in groups of this many. Each time, as many held
+/// chunks are looked at, so that an append's cost does not grow with their number.
+const COLLECTED_MAX: usize = 64;
 
 /// A chunk size class: an index into `SIZES`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -50,16 +56,18 @@ impl ChunkSize {
     }
 }
 
-/// All chunk memory of a shard. A returned chunk stays in `retired`, and counts as used, while a
-/// send or write still refers to it.
+/// All chunk memory of a shard. A returned chunk is `held`, and counts as used, while a send or
+/// write still refers to it.
 #[derive(Debug)]
 pub struct Chunks {
     bytes_max: usize,
     bytes_used: usize,
     free: [Vec<Buffer>; SIZES.len()],
     free_bytes: usize,
-    /// Each chunk comes with the NUMA node of its memory.
-    retired: VecDeque<(Buffer, u16)>,
+    /// Returned chunks without readers, each with the NUMA node of its memory. They count as used
+    /// until they are collected.
+    retired: Vec<(Buffer, u16)>,
+    held: HeldChunks,
     /// The NUMA node of this shard, on which its new chunks are.
     pub numa_node: u16,
     /// Bytes that the in-memory tails may use at present. Grows over time; last raised at
@@ -78,7 +86,8 @@ impl Chunks {
             bytes_used: 0,
             free: Default::default(),
             free_bytes: 0,
-            retired: VecDeque::new(),
+            retired: Vec::new(),
+            held: HeldChunks::default(),
             numa_node: 0,
             allowed_bytes: FIRST_BYTES,
             raised_at: Instant::new(0),
@@ -97,6 +106,7 @@ impl Chunks {
 
     pub fn set_bytes_max(&mut self, bytes: usize) {
         self.bytes_max = bytes;
+        self.held.watch(bytes);
         self.allowed_bytes = self.allowed_bytes.min(bytes.max(FIRST_BYTES));
         let kept = self.free_bytes_max();
         for free in &mut self.free {
@@ -188,12 +198,51 @@ impl Chunks {
     }
 
     /// Returns a chunk to the pool. A chunk from another NUMA node, which came with a transferred
-    /// partition, is not reused.
-    pub fn give(&mut self, buffer: Buffer, numa_node: u16) {
-        self.retired.push_back((buffer, numa_node));
-        if self.retired.len() > 64 {
+    /// partition, is not reused. `origin` is `None` if the log has dropped the chunk's bytes.
+    pub(super) fn give(&mut self, buffer: Buffer, numa_node: u16, origin: Option<ChunkOrigin>) {
+        if buffer.is_unshared() {
+            self.retired.push((buffer, numa_node));
+        } else {
+            self.held.hold(buffer, numa_node, origin);
+            self.held.watch(self.bytes_max);
+        }
+        if self.retired.len() > COLLECTED_MAX {
             self.collect();
         }
+    }
+
+    /// The part of [`Chunks::bytes_used`] that only readers keep.
+    pub fn held_bytes(&self) -> usize {
+        self.held.bytes()
+    }
+
+    /// The part of [`Chunks::held_bytes`] that no recall may take back.
+    pub fn lasting_held_bytes(&self) -> usize {
+        self.held.bytes().min(HeldChunks::lasting_bytes_max(self.bytes_max))
+    }
+
+    /// When to call [`Chunks::begin_recall`], and then [`Chunks::take_recall`].
+    #[inline]
+    pub fn recall_deadline(&self) -> Option<Instant> {
+        self.held.review_at()
+    }
+
+    /// Returns the ranges to read, so that readers can do without their chunks.
+    pub fn begin_recall(&mut self, now: Instant) -> Vec<RecallRead> {
+        self.collect_among(self.held.len());
+        self.held.begin_reads(now, self.bytes_max)
+    }
+
+    /// Takes the result of a [`RecallRead`]; `None` if it has failed.
+    pub fn recall_read(&mut self, key: u64, parts: Option<Parts>) {
+        self.held.answered(key, parts);
+    }
+
+    /// Returns the chunks that the readers of all shards have to release.
+    pub fn take_recall(&mut self, now: Instant) -> Recall {
+        let (recall, given_up_bytes) = self.held.take_recall(now, self.bytes_max);
+        self.bytes_used -= given_up_bytes;
+        recall
     }
 
     /// Up to 1/8 of the limit is kept for reuse; the rest goes back to the system.
@@ -212,14 +261,15 @@ impl Chunks {
         }
     }
 
-    /// Frees every retired chunk that is no longer referenced.
     fn collect(&mut self) {
-        for _ in 0..self.retired.len() {
-            let Some((mut buffer, numa_node)) = self.retired.pop_front() else { break };
-            if !buffer.is_unshared() {
-                self.retired.push_back((buffer, numa_node));
-                continue;
-            }
+        self.collect_among(self.held.len().min(COLLECTED_MAX));
+    }
+
+    /// Frees the retired chunks, and those of the next `held` chunks that have no reader left.
+    fn collect_among(&mut self, held: usize) {
+        self.retired.extend((0..held).filter_map(|_| self.held.take_next_released()));
+        let mut retired = core::mem::take(&mut self.retired);
+        for (mut buffer, numa_node) in retired.drain(..) {
             self.bytes_used -= buffer.capacity();
             let size = SIZES.iter().position(|size| *size == buffer.capacity());
             if buffer.is_contiguous() {
@@ -234,6 +284,7 @@ impl Chunks {
                 self.free[size].push(buffer);
             }
         }
+        self.retired = retired;
     }
 }
 
@@ -247,7 +298,7 @@ mod tests {
         let mut chunk = chunks.take(ChunkSize::SMALLEST);
         chunk.extend(b"abc");
         let reader = chunk.range(0..3);
-        chunks.give(chunk, 0);
+        chunks.give(chunk, 0, None);
         assert!(!chunks.has_room(8 * BLOCK_BYTES));
         assert_eq!(chunks.bytes_used(), BLOCK_BYTES);
         drop(reader);
@@ -260,7 +311,7 @@ mod tests {
         for (numa_node, kept_bytes) in [(0, BLOCK_BYTES), (1, 0)] {
             let mut chunks = Chunks::new(8 * BLOCK_BYTES);
             let chunk = chunks.take(ChunkSize::SMALLEST);
-            chunks.give(chunk, numa_node);
+            chunks.give(chunk, numa_node, None);
             assert!(chunks.has_room(8 * BLOCK_BYTES));
             assert_eq!(chunks.free_bytes, kept_bytes);
         }
@@ -281,7 +332,7 @@ mod tests {
             let taken = [(); 16].map(|()| chunks.take(ChunkSize::LARGEST));
             assert_eq!(chunks.bytes_used(), taken.iter().map(Buffer::capacity).sum::<usize>());
             contiguous_per_round.push(taken.iter().filter(|it| it.is_contiguous()).count());
-            taken.into_iter().for_each(|chunk| chunks.give(chunk, 0));
+            taken.into_iter().for_each(|chunk| chunks.give(chunk, 0, None));
             chunks.collect();
         }
         assert_eq!(contiguous_per_round[0], 4);
@@ -294,7 +345,7 @@ mod tests {
         let mut chunks = Chunks::new(16 << 20);
         let small: Vec<_> = (0..1000).map(|_| chunks.take(ChunkSize::SMALLEST)).collect();
         let large = chunks.take(ChunkSize::LARGEST);
-        small.into_iter().chain([large]).for_each(|chunk| chunks.give(chunk, 0));
+        small.into_iter().chain([large]).for_each(|chunk| chunks.give(chunk, 0, None));
         assert!(chunks.reuse(ChunkSize::LARGEST).is_some_and(|chunk| chunk.is_contiguous()));
         assert_eq!(chunks.free_bytes, 1 << 20);
     }

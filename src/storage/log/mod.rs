@@ -9,12 +9,14 @@ mod chunks;
 mod compaction;
 mod directory;
 mod find;
+mod held;
 mod indexer;
 mod largest;
 mod leader_epochs;
 mod offset_index;
 mod patch;
 mod read;
+mod recall;
 mod recovery;
 mod relocation;
 mod remote;
@@ -47,7 +49,7 @@ use crate::io::{
 };
 use crate::planted::{Bug, planted};
 use crate::record::BatchHeader;
-use crate::types::{Instant, Offset, Position};
+use crate::types::{Instant, Offset, Position, TopicPartition};
 
 pub use self::active::LogSettings;
 pub use self::chunks::{ChunkSize, Chunks};
@@ -56,9 +58,11 @@ pub use self::compaction::{
 };
 pub use self::directory::LogDirectory;
 pub use self::find::{FoundBatch, TimestampSearch, TimestampTarget};
+pub use self::held::RecallRead;
 pub use self::leader_epochs::{FILE_NAME as LEADER_EPOCHS_FILE, LeaderEpochs};
 pub use self::offset_index::OffsetIndex;
 pub use self::read::{Load, Part, Parts, Read, ReadEnd, ReadError, ReadLimits, Step as ReadStep};
+pub use self::recall::{Recall, Recalled, SegmentRange};
 pub use self::recovery::{LogCheckpoint, LogRecovery, RecoveryError, ReplayedBytes};
 pub use self::relocation::{Relocation, RelocationError};
 pub use self::remote::{REMOTE_INDEX_INTERVAL_BYTES, RemoteIndexer};
@@ -476,16 +480,19 @@ impl Log {
         self.synced() >= Place { position: whole, ..end }
     }
 
+    /// Names the partition that has the bytes of evicted chunks, on whichever shard it is by then.
+    pub(crate) fn set_partition(&mut self, id: TopicPartition) {
+        self.tail.partition = Some(id);
+    }
+
     /// Evicts the oldest chunk of the in-memory tail, if its bytes are durable in the segment file.
     pub fn evict(&mut self, chunks: &mut Chunks) -> bool {
-        let synced = self.synced();
-        self.tail.evict(is_before(synced), chunks)
+        self.tail.evict(is_before(self.synced()), recall::content_version(self), chunks)
     }
 
     /// Shrinks an idle log to one block of memory and closes the file it writes to.
     pub fn rest(&mut self, chunks: &mut Chunks) {
-        let synced = self.synced();
-        self.tail.shrink(is_before(synced), chunks);
+        self.tail.shrink(is_before(self.synced()), recall::content_version(self), chunks);
         self.close_if_clean();
     }
 

@@ -7,10 +7,11 @@ use smallvec::SmallVec;
 
 use super::Place;
 use super::chunks::{ChunkSize, Chunks};
+use super::recall::SegmentRange;
 use crate::io::{BLOCK_BYTES, Buffer, MemoryRange, round_down_to_block};
 use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, HEADER_BYTES};
-use crate::types::{Offset, Position};
+use crate::types::{Offset, Position, TopicPartition};
 
 /// Minimum distance between marks, the entries of the in-memory tail's sparse batch index. Lookups
 /// scan the batch headers between two marks.
@@ -39,6 +40,13 @@ impl Chunk {
     fn end(&self) -> Position {
         self.position.plus(self.buffer.len() as u64)
     }
+
+    /// Returns the chunk to the pool, while the log with the content `version` keeps its bytes.
+    fn evict(self, partition: Option<TopicPartition>, version: u64, chunks: &mut Chunks) {
+        let (segment_base_offset, start) = (self.segment_base_offset, self.position);
+        let range = SegmentRange { version, segment_base_offset, start, end: self.end() };
+        chunks.give(self.buffer, self.numa_node, partition.map(|id| (id, range)));
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -63,6 +71,8 @@ pub(super) struct Tail {
     chunks: VecDeque<Chunk>,
     marks: VecDeque<Mark>,
     size: ChunkSize,
+    /// `None` until the log is in a store.
+    pub(super) partition: Option<TopicPartition>,
 }
 
 /// Like `partition_point`, but tries the last item first. Most reads want the newest batch, and each
@@ -203,9 +213,11 @@ impl Tail {
 
     /// Drops the oldest chunk if it is durable in its segment and no longer appended to.
     /// `synced(segment, position)` returns whether everything before that place is durable.
+    /// `version` is the log's content version.
     pub(super) fn evict(
         &mut self,
         synced: impl Fn(Offset, Position) -> bool,
+        version: u64,
         chunks: &mut Chunks,
     ) -> bool {
         if self.chunks.len() < 2 {
@@ -218,7 +230,7 @@ impl Tail {
         }
         let first = self.chunks.pop_front().expect("at least two");
         let (base, end) = (first.segment_base_offset, first.end());
-        chunks.give(first.buffer, first.numa_node);
+        first.evict(self.partition, version, chunks);
         while let Some(mark) = self.marks.front() {
             let gone = mark.segment_base_offset < base
                 || (mark.segment_base_offset == base && mark.position < end);
@@ -240,9 +252,10 @@ impl Tail {
     pub(super) fn shrink(
         &mut self,
         synced: impl Fn(Offset, Position) -> bool,
+        version: u64,
         chunks: &mut Chunks,
     ) {
-        while self.evict(&synced, chunks) {}
+        while self.evict(&synced, version, chunks) {}
         self.size = ChunkSize::SMALLEST;
         let Some(only) = self.chunks.back() else { return };
         if self.chunks.len() > 1 || only.buffer.capacity() == BLOCK_BYTES {
@@ -259,14 +272,14 @@ impl Tail {
         self.marks.retain(|mark| mark.segment_base_offset == base && mark.position >= block);
         self.open_chunk(base, block, chunks);
         self.copy(base, &rest, chunks);
-        chunks.give(only.buffer, only.numa_node);
+        only.evict(self.partition, version, chunks);
     }
 
     /// Returns all chunks to the pool.
     pub(super) fn clear(&mut self, chunks: &mut Chunks) {
         self.marks.clear();
         for chunk in self.chunks.drain(..) {
-            chunks.give(chunk.buffer, chunk.numa_node);
+            chunks.give(chunk.buffer, chunk.numa_node, None);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use super::lane::{CommitLane, LaneIndex};
+use super::lane::{CommitLane, Lack, LaneIndex};
 use super::reading::FirstRecordSearch;
 use super::table::{Claim, Unsettled};
 use super::{
@@ -11,7 +11,8 @@ use super::{
 };
 use crate::config::CompactionSettings;
 use crate::log::{
-    LogDirectory, Read, ReadLimits, ReadStep, RunSearch, TimestampSearch, TimestampTarget,
+    LogDirectory, Parts, Read, ReadLimits, ReadStep, Recall, RecallRead, RunSearch, SegmentRange,
+    TimestampSearch, TimestampTarget,
 };
 use crate::partition::{Partition, Waiter};
 use crate::planted::{Bug, planted};
@@ -103,6 +104,11 @@ impl Store {
         self.query(slot, LogQuery::Runs(Box::new(search)), reply)
     }
 
+    /// Finds the bytes of evicted chunks again, for a [`RecallRead`] of any shard.
+    pub fn read_range(&mut self, slot: u32, range: SegmentRange, reply: Reply) -> ReadOutcome {
+        self.query(slot, LogQuery::Range(range), reply)
+    }
+
     /// Looks for a timestamp in the log of `slot`.
     pub fn search(&mut self, slot: u32, target: TimestampTarget, reply: Reply) -> ReadOutcome {
         self.query(slot, LogQuery::Search(TimestampSearch::new(target)), reply)
@@ -132,7 +138,7 @@ impl Store {
             LogQuery::Runs(search) => {
                 self.scrubber.note_cold_read(slot, search.offset(), &mut self.table)
             }
-            LogQuery::Search(_) | LogQuery::Header(_) => {}
+            LogQuery::Search(_) | LogQuery::Header(_) | LogQuery::Range(_) => {}
         }
         self.reading.enqueue(slot, kind, reply, &mut self.table, &mut self.out);
         ReadOutcome::Pending
@@ -243,6 +249,37 @@ impl Store {
     /// limit.
     pub fn tail_bytes_max(&self) -> usize {
         self.tails.chunks().bytes_max()
+    }
+
+    /// The part of [`Store::tail_bytes`] that is evicted, and that readers still refer to.
+    pub fn held_bytes(&self) -> usize {
+        self.tails.chunks().held_bytes()
+    }
+
+    /// When to call [`Store::begin_recall`], and then [`Store::take_recall`].
+    #[inline]
+    pub fn recall_deadline(&self) -> Option<Instant> {
+        self.tails.chunks().recall_deadline()
+    }
+
+    /// Returns the ranges to read, so that slow readers can do without their chunks.
+    pub fn begin_recall(&mut self, now: Instant) -> Vec<RecallRead> {
+        self.tails.chunks_mut().begin_recall(now)
+    }
+
+    /// Takes the result of a [`RecallRead`]; `None` if it has failed.
+    pub fn recall_read(&mut self, key: u64, parts: Option<Parts>) {
+        self.tails.chunks_mut().recall_read(key, parts);
+    }
+
+    /// Returns the chunks that the readers of all shards have to release.
+    pub fn take_recall(&mut self, now: Instant) -> Recall {
+        self.tails.chunks_mut().take_recall(now)
+    }
+
+    /// Whether appends wait for the memory of the tails.
+    pub fn lacks_memory(&self) -> bool {
+        self.committer.lanes().iter().any(|lane| lane.admission().lack() == Some(Lack::Memory))
     }
 
     /// Whether the store can accept appends.

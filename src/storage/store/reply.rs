@@ -30,6 +30,8 @@ pub enum Destination {
     Compaction,
     /// The shard's stock of producer ids. There is no key.
     ProducerIds,
+    /// The recall of chunks from slow readers. The key identifies one of its reads.
+    Recall,
 }
 
 /// The replicas that must have a batch before its append is acknowledged.

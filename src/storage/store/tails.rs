@@ -275,9 +275,9 @@ impl Tails {
 
     /// Whether the in-memory tails are at their minimum of one block per partition. Nothing more
     /// can be evicted then. Appends must proceed despite the memory limit, or they would wait
-    /// forever.
+    /// forever. The chunks that slow readers may keep do not change that.
     fn memory_is_least(&self, table: &PartitionTable) -> bool {
-        self.chunks.bytes_used() <= table.len() * BLOCK_BYTES
+        self.chunks.bytes_used() - self.chunks.lasting_held_bytes() <= table.len() * BLOCK_BYTES
     }
 
     /// Adds the partition's newly filled chunks to the eviction queue. `known` is the number of

@@ -8,6 +8,7 @@ mod gate;
 mod journal;
 mod node;
 mod schema_ids;
+mod slow_readers;
 mod stopping;
 #[expect(dead_code, reason = "hostile requests are for fuzzing")]
 mod world;

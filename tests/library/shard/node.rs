@@ -6,14 +6,15 @@ use std::net::Ipv4Addr;
 
 use millstream::audit::AuditEvent;
 use millstream::config::Endpoint;
-use millstream::connection::Piece;
-use millstream::io::DiskRequest;
+use millstream::connection::{Outbox, Piece};
+use millstream::io::{DiskOp, DiskRequest, DiskResult, FileHandle};
 use millstream::peers::NameLookup;
 use millstream::protocol::Response;
 use millstream::protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
 use millstream::protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 use millstream::protocol::{Array, CallFailure, ResponseHeader};
 use millstream::shard::{Effect, Input, Shard, ShardConfig};
+use millstream::trace::Event;
 use millstream::types::{Address, ConnectionId, Instant, Now, ShardId, Timestamp, Uuid};
 
 use super::world::{Disk, config, frame};
@@ -49,6 +50,9 @@ pub struct Node {
     /// If set, disk requests wait for [`Node::answer_stalled`].
     pub is_disk_stalled: bool,
     pub audited: Vec<AuditEvent>,
+    pub logged: Vec<Event>,
+    /// The bytes written to each file, once [`Node::keep_records`] was called.
+    contents: Option<Vec<(FileHandle, Vec<u8>)>>,
     stalled: Vec<DiskRequest>,
     disk: Disk,
     inputs: VecDeque<Input>,
@@ -87,6 +91,8 @@ impl Node {
             link: Link::Up,
             is_disk_stalled: false,
             audited: Vec::new(),
+            logged: Vec::new(),
+            contents: None,
             stalled: Vec::new(),
             disk: Disk::default(),
             inputs: [Input::Start].into(),
@@ -133,6 +139,46 @@ impl Node {
         self.ends.get_mut(&client).expect("it is connected").is_deaf = false;
     }
 
+    /// Lets a client that does not read take up to `bytes_max` bytes.
+    pub fn read_some(&mut self, client: ConnectionId, bytes_max: usize) {
+        let mut bytes = self.unsent(self.shard.outbox(client).expect("it is connected"));
+        bytes.truncate(bytes_max);
+        self.shard
+            .handle(self.now(), Input::Sent { connection: client, bytes: bytes.len() as u64 });
+        self.ends.get_mut(&client).expect("it is connected").received.extend(bytes);
+    }
+
+    /// From now on the disk keeps what is written, so that responses can be sent from files.
+    pub fn keep_records(&mut self) {
+        self.contents = Some(Vec::new());
+    }
+
+    fn perform(&mut self, op: DiskOp) -> DiskResult {
+        if let (DiskOp::Write { file, position, bytes }, Some(contents)) = (&op, &mut self.contents)
+        {
+            let index =
+                contents.iter().position(|(known, _)| known.same(file)).unwrap_or_else(|| {
+                    contents.push((file.clone(), Vec::new()));
+                    contents.len() - 1
+                });
+            let (content, end) = (&mut contents[index].1, *position as usize + bytes.len());
+            content.resize(content.len().max(end), 0);
+            content[*position as usize..end].copy_from_slice(bytes);
+        }
+        self.disk.perform(op)
+    }
+
+    fn unsent(&self, outbox: &Outbox) -> Vec<u8> {
+        let pieces = outbox.pieces().map(|piece| match piece {
+            Piece::Bytes(bytes) => bytes,
+            Piece::File { file, position, len } => {
+                let kept = self.contents.iter().flatten().find(|(known, _)| known.same(file));
+                &kept.expect("this disk keeps no records").1[position as usize..][..len as usize]
+            }
+        });
+        pieces.collect::<Vec<_>>().concat()
+    }
+
     pub fn disconnect(&mut self, client: ConnectionId) {
         self.ends.remove(&client);
         self.shard.handle(self.now(), Input::Closed(client));
@@ -176,7 +222,8 @@ impl Node {
     /// Completes the disk requests that have been stalled so far.
     pub fn answer_stalled(&mut self) {
         for DiskRequest { owner, token, op } in std::mem::take(&mut self.stalled) {
-            self.inputs.push_back(Input::Disk { owner, token, result: self.disk.perform(op) });
+            let result = self.perform(op);
+            self.inputs.push_back(Input::Disk { owner, token, result });
         }
         self.settle();
     }
@@ -247,7 +294,7 @@ impl Node {
             let Some(outbox) = self.shard.outbox(connection).filter(|it| !it.is_empty()) else {
                 continue;
             };
-            let bytes = outbox.pieces().map(bytes_of).collect::<Vec<_>>().concat();
+            let bytes = self.unsent(outbox);
             self.shard.handle(self.now(), Input::Sent { connection, bytes: bytes.len() as u64 });
             has_sent = true;
             match self.ends.get_mut(&other.unwrap_or(connection)) {
@@ -263,7 +310,8 @@ impl Node {
         match effect {
             Effect::Disk(request) if self.is_disk_stalled => self.stalled.push(request),
             Effect::Disk(DiskRequest { owner, token, op }) => {
-                self.inputs.push_back(Input::Disk { owner, token, result: self.disk.perform(op) });
+                let result = self.perform(op);
+                self.inputs.push_back(Input::Disk { owner, token, result });
             }
             Effect::Send { message, .. } => {
                 self.inputs.push_back(Input::Message { from: ShardId::FIRST, message });
@@ -291,6 +339,7 @@ impl Node {
                 }
             }
             Effect::Audit(batch) => self.audited.extend(batch.events.into_iter().map(|it| it.1)),
+            Effect::Log(event) => self.logged.push(event),
             Effect::Listen => self.is_listening = true,
             Effect::Exit(exit) => panic!("the shard ends: {exit:?}"),
             _ => {}

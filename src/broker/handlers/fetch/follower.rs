@@ -124,6 +124,11 @@ impl FollowerFetch {
         self.until
     }
 
+    /// The records of the partitions that have answered.
+    pub(crate) fn records(&mut self) -> impl Iterator<Item = &mut Parts> {
+        self.items.iter_mut().map(|item| &mut item.parts)
+    }
+
     pub(crate) fn abandon(&self, ctx: &mut Context<'_>) {
         ctx.service.leading_mut().sessions.remove(self.connection);
     }

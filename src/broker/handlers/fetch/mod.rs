@@ -20,7 +20,7 @@ use std::sync::Arc;
 use smallvec::SmallVec;
 
 use self::partition_data::{TOPIC_IDS_FROM, Unread, bounded_partition, unread_partition};
-use crate::log::Part;
+use crate::log::{Part, Parts};
 use crate::partition::DeliveredRange;
 use crate::partitions::fetch_session::{Mode, SessionRequest, TopicKey, Wanted};
 use crate::partitions::{Answer, Ask, AskError, ReadResult, Topics};
@@ -298,6 +298,13 @@ impl Fetch {
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.until
+    }
+
+    /// The records of the partitions that have answered.
+    pub(crate) fn records(&mut self) -> impl Iterator<Item = &mut Parts> {
+        self.items
+            .iter_mut()
+            .filter_map(|item| Some(&mut item.result.as_mut()?.as_mut().ok()?.parts))
     }
 
     /// Reads every partition that exists. Returns whether the response can be written, as do

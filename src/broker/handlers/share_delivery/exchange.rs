@@ -9,6 +9,7 @@ use super::fetching::{FetchTerms, Fetching};
 use super::response::{self, PartitionOutcome};
 use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::share::{ShareFailure, ShareKey};
+use crate::log::Parts;
 use crate::partitions::Answer;
 use crate::partitions::delivery::{
     Acknowledgement, CLOSING_EPOCH, DeliveryAnswer, DeliveryRequest, ShareHolder,
@@ -236,6 +237,10 @@ impl Pending for ShareExchange {
 
     fn look_again(&mut self, ctx: &mut Context<'_>) -> Step {
         self.proceed(ctx)
+    }
+
+    fn visit_records(&mut self, visit: &mut dyn FnMut(&mut Parts)) {
+        self.fetching.iter_mut().flat_map(Fetching::records).for_each(visit);
     }
 
     fn abandon(&mut self, ctx: &mut Context<'_>) {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::exchange::{ask_partition, check_access};
 use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::share::ShareFailure;
-use crate::log::Part;
+use crate::log::{Part, Parts};
 use crate::partitions::delivery::{
     AcquiredRange, Demand, Interest, ShareHolder, SharePartitionCall, ShareSessionView, Supply,
 };
@@ -138,6 +138,11 @@ impl Fetching {
             share.is_watched = ranges.is_empty();
         }
         share.supply = supply;
+    }
+
+    /// The records that have been acquired so far.
+    pub(super) fn records(&mut self) -> impl Iterator<Item = &mut Parts> {
+        self.shares.iter_mut().filter_map(|share| Some(&mut share.supply.as_mut().ok()?.parts))
     }
 
     pub(super) fn woken(&mut self, index: usize, offer: Result<u64, ShareFailure>) {

@@ -8,7 +8,7 @@ use super::{
     ShareSessionKey, ShareSessionView,
 };
 use crate::coordinator::share::{ShareFailure, ShareKey};
-use crate::log::Part;
+use crate::log::Parts;
 use crate::store::Reply;
 
 /// A member that holds records.
@@ -57,7 +57,7 @@ pub struct DeliveryQuestion {
 pub struct Supply {
     pub ranges: Vec<AcquiredRange>,
     /// The whole batches that hold `ranges`.
-    pub parts: Vec<Part>,
+    pub parts: Parts,
     /// The approximate size of the records that the fetch may acquire next.
     pub offered_bytes: u64,
 }

@@ -1,4 +1,4 @@
-//! Findings about disks that fill, and about skew between brokers and cores.
+//! Findings about disks and memory that fill, and about skew between brokers and cores.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,16 @@ pub(super) fn check(evidence: &Evidence) -> Vec<Diagnosis> {
         all.extend(brokers(evidence));
     }
     all.extend(evidence.core_loads.iter().filter_map(|(node, loads)| cores(*node, loads)));
+    all.extend(evidence.memory_waits.iter().map(|(node, millis)| memory(*node, *millis)));
     all
+}
+
+fn memory(node: i32, waited_millis: u64) -> Diagnosis {
+    let waited = units::count(waited_millis / 1000, "second");
+    let finding = format!("producers of node {node} have been waiting for memory for {waited}");
+    let remedy =
+        "check whether the node's disks keep up with its producers; if they do, raise memory.bytes";
+    Problem.of("memory", finding, remedy)
 }
 
 fn disk(directory: &LogDirectory) -> Option<Diagnosis> {

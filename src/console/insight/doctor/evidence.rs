@@ -41,6 +41,8 @@ pub struct Evidence {
     pub(super) certificates: BTreeMap<String, Timestamp>,
     /// The busy part of each core's time, by node.
     pub core_loads: BTreeMap<i32, Vec<f64>>,
+    /// For how many milliseconds producers have been waiting for memory, by node.
+    pub(super) memory_waits: BTreeMap<i32, u64>,
     pub objectives: ClusterObjectives,
     pub tiering: ClusterTiering,
     pub(super) has_mirrors: bool,
@@ -139,6 +141,8 @@ impl Evidence {
         };
         self.add_certificates(node.0, &status);
         self.has_mirrors |= status.has_mirrors;
+        let waits = status.cores.iter().map(|core| core.memory_wait_millis);
+        self.memory_waits.extend(waits.max().filter(|it| *it > 0).map(|it| (node.0, it)));
         self.tiering.add(node.0, status.tiering);
         self.slow_directories.extend(status.slow_directories.into_iter().map(|it| (node.0, it)));
         let history = figures::ask::<NodeHistory>(cluster, node, &FigureQuery::History(1))?;

@@ -192,6 +192,10 @@ fn skew_and_hanging_transactions_are_found() {
         |it| it.core_loads = [(1, vec![0.1, 0.95])].into(),
         "warning: one core of node 1 is 95 % busy",
     );
+    finds(
+        |it| it.memory_waits = [(2, 7300)].into(),
+        "problem: producers of node 2 have been waiting for memory for 7 seconds",
+    );
     let hanging = PartitionTransaction {
         partition: ("t".into(), 4),
         producer_id: 1,

@@ -84,8 +84,9 @@ impl IndexMut<u32> for PartitionTable {
 impl PartitionTable {
     /// Adds a partition and marks it as changed. Its state may so far be only in a previous run's
     /// write-ahead log, so the next checkpoint must record it.
-    pub(super) fn insert(&mut self, partition: Partition, lane: LaneIndex) -> u32 {
+    pub(super) fn insert(&mut self, mut partition: Partition, lane: LaneIndex) -> u32 {
         let id = partition.id;
+        partition.log.set_partition(id);
         let index = self.partitions.insert(StoredPartition::new(partition, lane));
         let slot = u32::try_from(index).expect("few partitions");
         assert!(self.slots.insert(id, slot).is_none(), "a partition is added once");
