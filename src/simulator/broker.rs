@@ -205,6 +205,9 @@ pub(super) struct SimBroker {
     pub(super) shards: Vec<Option<Shard>>,
     /// The shard that serves each connection.
     pub(super) homes: BTreeMap<u64, u16>,
+    /// The connections whose clients take their responses themselves, each with the rest of its
+    /// response as that was built.
+    pub(super) unread: BTreeMap<u64, Vec<u8>>,
     /// `None` keeps each shard at its shares.
     pools: Option<PoolLedger>,
     pub(super) loads: SimLoads,
@@ -221,6 +224,7 @@ impl SimBroker {
             replayed: vec![ReplayedTails::default(); configs.len()],
             shards: configs.into_iter().map(|config| Some(Shard::new(config))).collect(),
             homes: BTreeMap::new(),
+            unread: BTreeMap::new(),
             effects: Vec::new(),
             flushes: Vec::new(),
         }
@@ -337,7 +341,7 @@ impl SimBroker {
 
     fn flush(&mut self, now: Now, shard: u16, disks: &Disks, wishes: &mut Vec<Wish>) {
         let mut flushes = std::mem::take(&mut self.flushes);
-        while let Some(running) = self.shard(shard) {
+        while let Some(Some(running)) = self.shards.get_mut(usize::from(shard)) {
             running.take_flushes(&mut flushes);
             if flushes.is_empty() {
                 break;
@@ -345,6 +349,12 @@ impl SimBroker {
             for connection in flushes.drain(..) {
                 let outbox = running.outbox(connection);
                 let Some(bytes) = outbox.map(|outbox| content(outbox, disks)) else { continue };
+                if let Some(rest) = self.unread.get_mut(&connection.get()) {
+                    if rest.is_empty() {
+                        *rest = bytes;
+                    }
+                    continue;
+                }
                 let sent = Input::Sent { connection, bytes: bytes.len() as u64 };
                 running.handle(now, sent);
                 wishes.push(Wish::Bytes { connection: connection.get(), bytes });
@@ -355,7 +365,7 @@ impl SimBroker {
 }
 
 /// The bytes in the outbox, including those of file ranges.
-fn content(outbox: &Outbox, disks: &Disks) -> Vec<u8> {
+pub(super) fn content(outbox: &Outbox, disks: &Disks) -> Vec<u8> {
     let mut bytes = Vec::new();
     for piece in outbox.pieces() {
         match piece {

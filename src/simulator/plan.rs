@@ -116,6 +116,8 @@ features! {
     /// Some producers send no timestamps, and transactional ones reuse the sequence numbers of
     /// aborted batches.
     CarelessProducers "careless-producers" [25, 25, 25, 0],
+    /// Consumers freeze or crawl in the middle of their responses.
+    SlowReaders "slow-readers" [25, 0, 0, 0],
 }
 
 /// Features that no run of `kinds` has all together, except a run that also has `unless`.
@@ -168,6 +170,7 @@ const EXCLUSIONS: &[Exclusion] = &[
     never(&[UncleanElections, Compaction], NEEDS_WHOLE_LOGS).only_in(&[Mirrored]),
     never(&[UncleanElections, Retention], NEEDS_WHOLE_LOGS).only_in(&[Mirrored]),
     never(&[UncleanElections, Tiering], NEEDS_WHOLE_LOGS).only_in(&[Mirrored]),
+    never(&[SlowReaders, Security], "the model of access knows only its own clients"),
     never(&[HungDisk], "another disk must be healthy").unless(SeveralDisks),
     never(&[HungDisk, MemoryAcks, Transactions], "the power cuts of such a run lose plain records"),
 ];

@@ -48,6 +48,8 @@ pub struct RunReport {
     pub offline: u64,
     /// Hung or slow disks beside which another disk was shown to keep acknowledging.
     pub hangs: u64,
+    /// How often an unsent response came to refer to files instead of memory.
+    pub recalled_responses: u64,
     /// Startups that failed on a full disk.
     pub full_starts: u64,
     /// Startups that could not create a log directory.
@@ -121,6 +123,7 @@ impl RunReport {
             ("starts on a full disk", self.full_starts),
             ("directories that went offline", self.offline),
             ("hung disks beside a working one", self.hangs),
+            ("responses continued from files", self.recalled_responses),
             ("foreign indexes", self.foreign_indexes),
             ("foreign segments", self.foreign_segments),
             ("starts at a damaged snapshot", self.damaged_snapshots),

@@ -57,6 +57,7 @@ pub(super) mod stranger;
 pub(super) mod switched;
 pub(super) mod tiered;
 pub(super) mod truncated;
+pub(super) mod unhindered;
 pub(super) mod uploading;
 
 use std::collections::BTreeMap;

@@ -7,6 +7,7 @@ mod lives;
 mod network;
 mod replicas;
 mod security;
+mod slow_readers;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -75,6 +76,7 @@ enum Event {
     Wake { client: usize },
     Fault,
     HangStep,
+    SlowReaders { life: u32 },
     Cut { life: u32 },
     Replicas { life: u32 },
     EndSlow { disk: usize },
@@ -158,6 +160,7 @@ pub(super) struct World {
     rot: Option<Rot>,
     foreign: foreign::ForeignSegments,
     hangs: hang::Hangs,
+    slow_readers: slow_readers::SlowReaders,
     /// Number of requests that a full disk had refused before the broker last started.
     refused_before: u64,
     stopping: bool,
@@ -221,6 +224,7 @@ impl World {
             rot: None,
             foreign: foreign::ForeignSegments::default(),
             hangs: hang::Hangs::default(),
+            slow_readers: slow_readers::SlowReaders::default(),
             refused_before: 0,
             stopping: false,
             served: 0,
@@ -497,6 +501,7 @@ impl World {
             Event::Wake { client } => self.wake(client),
             Event::Fault if !self.hangs_instead() => self.next_fault(),
             Event::HangStep => self.step_hang()?,
+            Event::SlowReaders { life } if life == self.life => self.step_slow_readers()?,
             Event::Cut { life } if life == self.life => self.cut(),
             Event::Replicas { life } if life == self.life => self.replicas_act()?,
             Event::EndSlow { disk } => self.disks.disk(disk).faults.slow = 0,
@@ -528,6 +533,7 @@ impl World {
         self.broker = Some(SimBroker::new(configs).borrowing(interval));
         self.expect_replicas();
         self.expect_hangs();
+        self.expect_slow_readers();
         self.listening = vec![false; usize::from(self.shards)];
         self.turn_at = vec![None; usize::from(self.shards)];
         self.exits = 0;
