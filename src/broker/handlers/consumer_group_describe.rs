@@ -1,9 +1,9 @@
 //! ConsumerGroupDescribe: describes consumer-protocol groups and their members' current and target
 //! assignments.
 
-use crate::calls::arrays::{lists_of, nest};
 use crate::coordinator::group::{AssignedTopic, DescribedConsumerGroup, Request, Response};
 use crate::handlers::group_description::{DescribeApi, GroupResults, describe, described_group};
+use crate::protocol::ArrayWriter;
 use crate::protocol::messages::consumer_group_describe::{
     Assignment, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedGroup,
     Member, TopicPartitions,
@@ -36,34 +36,34 @@ impl DescribeApi for ConsumerGroupDescribe {
     }
 
     fn write(&self, ctx: &mut Context<'_>, groups: GroupResults<(Self::Group, i32)>) {
-        let members = groups.iter().map(|(_, group)| group.iter().flat_map(|(it, _)| &it.members));
-        let lists = lists_of(members, |members| {
-            members.map(|it| {
-                let topics = Vec::from_iter(it.topics.iter().map(String::as_str));
-                (it, topics, partitions(&it.assigned), partitions(&it.target))
-            })
+        let mut described = ArrayWriter::of::<ConsumerGroupDescribeResponse<'_>>(ctx.version);
+        for result in &groups {
+            let mut members = described.inner();
+            for member in result.1.iter().flat_map(|(group, _)| &group.members) {
+                let topics = Vec::from_iter(member.topics.iter().map(String::as_str));
+                let (assigned, target) = (partitions(&member.assigned), partitions(&member.target));
+                members.push(&Member {
+                    member_id: &member.member_id,
+                    instance_id: member.instance_id.as_deref(),
+                    rack_id: member.rack_id.as_deref(),
+                    member_epoch: member.epoch,
+                    client_id: &member.client_id,
+                    client_host: &member.client_host,
+                    subscribed_topic_names: (&topics).into(),
+                    subscribed_topic_regex: Some(&member.expression),
+                    assignment: Assignment { topic_partitions: (&assigned).into() },
+                    target_assignment: Assignment { topic_partitions: (&target).into() },
+                    member_type: if member.is_classic { CLASSIC } else { CONSUMER },
+                });
+            }
+            described.push_around(members, |members| {
+                described_group!(result, members, |group| assignor_name = group.assignor.name())
+            });
+        }
+        ctx.write_around(described, |groups| ConsumerGroupDescribeResponse {
+            groups,
+            ..Default::default()
         });
-        let members = lists_of(&lists, |it| {
-            it.iter().map(|(member, topics, assigned, target)| Member {
-                member_id: &member.member_id,
-                instance_id: member.instance_id.as_deref(),
-                rack_id: member.rack_id.as_deref(),
-                member_epoch: member.epoch,
-                client_id: &member.client_id,
-                client_host: &member.client_host,
-                subscribed_topic_names: topics.into(),
-                subscribed_topic_regex: Some(&member.expression),
-                assignment: Assignment { topic_partitions: assigned.into() },
-                target_assignment: Assignment { topic_partitions: target.into() },
-                member_type: if member.is_classic { CLASSIC } else { CONSUMER },
-            })
-        });
-        let groups = nest(&groups, &members, |it, members| {
-            described_group!(it, members, |group| assignor_name = group.assignor.name())
-        });
-        let response =
-            ConsumerGroupDescribeResponse { groups: (&groups).into(), ..Default::default() };
-        ctx.write(&response);
     }
 }
 

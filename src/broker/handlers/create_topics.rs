@@ -8,12 +8,11 @@ use super::describe_configs::{creatable, topic_rows};
 use super::refusals::Reason;
 use super::screening::{Screening, submit};
 use crate::acl::{AclOperation, AclResource};
-use crate::calls::arrays::{lists_of, nest};
 use crate::controller::{Answer, Command, CreateTopicError, METADATA_LOG, NewTopic};
 use crate::protocol::messages::create_topics::{
     CreatableTopic, CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse,
 };
-use crate::protocol::{Array, ErrorCode};
+use crate::protocol::{Array, ArrayWriter, ErrorCode};
 use crate::request::Mutations;
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::request::error::create_topic_error_code;
@@ -101,36 +100,36 @@ impl Pending for CreateTopics {
         ctx.state.mutations = Mutations { partitions, waits };
         self.audit.record(ctx, &results);
         let results = self.screening.merge(results, create_topic_error_code);
-        let named = || results.iter().zip(&self.names);
-        let rows = lists_of(named(), |(result, (_, is_shown))| match result {
-            Ok(created) if *is_shown => topic_rows(&ctx.view.settings, &created.settings, |_| true),
-            _ => Vec::new(),
-        });
-        let configs = lists_of(&rows, |rows| rows.iter().map(creatable));
-        let topics = nest(named(), &configs, |(result, (name, is_shown)), configs| match result {
-            Ok(created) if *is_shown => CreatableTopicResult {
-                name: &created.name,
-                topic_id: created.id,
-                num_partitions: created.partitions,
-                replication_factor: created.replication_factor,
-                configs: Some(configs),
-                ..Default::default()
-            },
-            Ok(created) => CreatableTopicResult {
-                name,
-                topic_id: created.id,
-                topic_config_error_code: ErrorCode::TopicAuthorizationFailed.code(),
-                ..Default::default()
-            },
-            Err((code, message)) => CreatableTopicResult {
-                name,
-                error_code: code.code(),
-                error_message: Some(message),
-                ..Default::default()
-            },
-        });
-        let topics = Array::new(&topics);
-        ctx.write(&CreateTopicsResponse { topics, ..Default::default() });
+        let mut topics = ArrayWriter::of::<CreateTopicsResponse<'_>>(ctx.version);
+        for (result, (name, is_shown)) in results.iter().zip(&self.names) {
+            match result {
+                Ok(created) if *is_shown => {
+                    let rows = topic_rows(&ctx.view.settings, &created.settings, |_| true);
+                    let configs = Vec::from_iter(rows.iter().map(creatable));
+                    topics.push(&CreatableTopicResult {
+                        name: &created.name,
+                        topic_id: created.id,
+                        num_partitions: created.partitions,
+                        replication_factor: created.replication_factor,
+                        configs: Some(Array::new(&configs)),
+                        ..Default::default()
+                    });
+                }
+                Ok(created) => topics.push(&CreatableTopicResult {
+                    name,
+                    topic_id: created.id,
+                    topic_config_error_code: ErrorCode::TopicAuthorizationFailed.code(),
+                    ..Default::default()
+                }),
+                Err((code, message)) => topics.push(&CreatableTopicResult {
+                    name,
+                    error_code: code.code(),
+                    error_message: Some(message),
+                    ..Default::default()
+                }),
+            }
+        }
+        ctx.write_around(topics, |topics| CreateTopicsResponse { topics, ..Default::default() });
         Step::Responded
     }
 }

@@ -4,7 +4,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::calls::arrays::{lists_of, nest};
 use crate::controller::QUOTA_ENTITY_TYPES;
 use crate::handlers::refusals::refuse;
 use crate::metadata::QuotaEntity;
@@ -12,7 +11,7 @@ use crate::protocol::messages::describe_client_quotas::{
     ComponentData, DescribeClientQuotasRequest, DescribeClientQuotasResponse, EntityData,
     EntryData, ValueData,
 };
-use crate::protocol::{Array, ErrorCode};
+use crate::protocol::{Array, ArrayWriter, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 
 /// How a filter component matches the entity's name of the same type.
@@ -31,20 +30,23 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         Ok(filter) => filter,
         Err((code, message)) => return refuse(ctx, frame, (code, &message)),
     };
-    let quotas = &ctx.image.quotas;
-    let found: Vec<_> =
-        quotas.iter().filter(|(entity, _)| matches(&filter, request.strict, entity)).collect();
-    let entities = lists_of(&found, |(entity, _)| {
-        entity
-            .iter()
-            .map(|(kind, name)| EntityData { entity_type: kind, entity_name: name.as_deref() })
+    let mut entries = ArrayWriter::of::<DescribeClientQuotasResponse<'_>>(ctx.version);
+    let all = ctx.image.quotas.iter();
+    for (entity, quotas) in all.filter(|(entity, _)| matches(&filter, request.strict, entity)) {
+        let parts =
+            Vec::from_iter(entity.iter().map(|(kind, name)| EntityData {
+                entity_type: kind,
+                entity_name: name.as_deref(),
+            }));
+        let values = quotas.iter().map(|(key, value)| ValueData { key, value: value.get() });
+        let values = Vec::from_iter(values);
+        entries.push(&EntryData { entity: Array::new(&parts), values: Array::new(&values) });
+    }
+    ctx.write_around(entries, |entries| DescribeClientQuotasResponse {
+        entries: Some(entries),
+        ..Default::default()
     });
-    let values = lists_of(&found, |(_, quotas)| {
-        quotas.iter().map(|(key, value)| ValueData { key, value: value.get() })
-    });
-    let entries = nest(&entities, &values, |it, values| EntryData { entity: it.into(), values });
-    let entries = Some(Array::new(&entries));
-    ctx.respond(&DescribeClientQuotasResponse { entries, ..Default::default() })
+    Handled::Responded
 }
 
 fn filter<'a>(

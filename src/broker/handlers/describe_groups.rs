@@ -1,9 +1,9 @@
 //! DescribeGroups: state, members and assignments.
 
+use super::names::{distinct, refuse_too_many};
 use crate::acl::{AclOperation, AclResource};
-use crate::calls::arrays::{lists_of, nest};
 use crate::coordinator::group::{DescribedGroup, GroupError, Request, Response};
-use crate::protocol::Array;
+use crate::protocol::ArrayWriter;
 use crate::protocol::messages::describe_groups::{
     DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup as Described,
     DescribedGroupMember,
@@ -25,10 +25,13 @@ struct DescribeGroups {
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let request = decode!(frame, DescribeGroupsRequest, "a DescribeGroups");
+    if let Some(refusal) = refuse_too_many(ctx, request.groups.len()) {
+        return refusal;
+    }
     let (requester, has_operations) =
         (frame.requester.clone(), request.include_authorized_operations);
     let api = |places| DescribeGroups { places, requester, has_operations };
-    let groups = (request.groups.iter().map(str::to_owned), String::as_str);
+    let groups = (distinct(request.groups).map(str::to_owned), String::as_str);
     let question = |groups| Request::Describe { groups };
     ctx.ask_about_groups(frame, AclOperation::Describe, groups, question, api)
 }
@@ -36,36 +39,37 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 impl Respond for DescribeGroups {
     fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>) {
         let described = answers.into_iter().flat_map(|it| answer_of!(it, Response::Describe));
-        let groups = in_order(&self.places, described);
-        let members = lists_of(&groups, |group| {
-            group.members.iter().map(|member| DescribedGroupMember {
+        let mut groups = ArrayWriter::of::<DescribeGroupsResponse<'_>>(ctx.version);
+        for group in in_order(&self.places, described) {
+            let mut members = groups.inner();
+            members.extend(group.members.iter().map(|member| DescribedGroupMember {
                 member_id: &member.member_id,
                 group_instance_id: member.instance_id.as_deref(),
                 client_id: &member.client_id,
                 client_host: &member.client_host,
                 member_metadata: &member.metadata,
                 member_assignment: &member.assignment,
-            })
-        });
-        let groups = nest(&groups, &members, |group, members| Described {
-            error_code: error_code(group, ctx.version),
-            error_message: group.message.as_deref(),
-            group_id: &group.group,
-            group_state: match group.error {
-                Some(GroupError::GroupAuthorizationFailed) => "",
-                _ => group.state.name(),
-            },
-            protocol_type: &group.protocol_type,
-            protocol_data: &group.protocol,
-            members,
-            authorized_operations: ctx.authorized_operations(
-                &self.requester,
-                self.has_operations && error_code(group, ctx.version) == 0,
-                AclResource::Group,
-                &group.group,
-            ),
-        });
-        ctx.write(&DescribeGroupsResponse { groups: Array::new(&groups), ..Default::default() });
+            }));
+            groups.push_around(members, |members| Described {
+                error_code: error_code(&group, ctx.version),
+                error_message: group.message.as_deref(),
+                group_id: &group.group,
+                group_state: match group.error {
+                    Some(GroupError::GroupAuthorizationFailed) => "",
+                    _ => group.state.name(),
+                },
+                protocol_type: &group.protocol_type,
+                protocol_data: &group.protocol,
+                members,
+                authorized_operations: ctx.authorized_operations(
+                    &self.requester,
+                    self.has_operations && error_code(&group, ctx.version) == 0,
+                    AclResource::Group,
+                    &group.group,
+                ),
+            });
+        }
+        ctx.write_around(groups, |groups| DescribeGroupsResponse { groups, ..Default::default() });
     }
 }
 

@@ -5,14 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::calls::arrays::{lists_of, nest};
 use crate::metadata::DirectoryState;
 use crate::partitions::{Answer, Ask, PartitionSize};
 use crate::protocol::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse,
     DescribeLogDirsResult, DescribeLogDirsTopic,
 };
-use crate::protocol::{Array, ErrorCode};
+use crate::protocol::{ArrayWriter, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::partition_call::{ByTopic, PartitionApi, PartitionCall};
 use crate::types::{CollectTree as _, Uuid};
@@ -63,15 +62,15 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     call.finish(ctx)
 }
 
-/// Returns the partitions in a directory, grouped by topic.
-fn partitions_in(
-    items: &ByTopic<ReplicaItem>,
-    id: Uuid,
-) -> Vec<(&str, Vec<DescribeLogDirsPartition>)> {
-    let inside =
-        |all: &[ReplicaItem]| Vec::from_iter(all.iter().filter_map(|it| it.in_directory(id)));
-    let topics = items.topics().map(|(name, items)| (name, inside(items)));
-    topics.filter(|(_, partitions)| !partitions.is_empty()).collect()
+/// Encodes the partitions in a directory, grouped by topic.
+fn push_topics(topics: &mut ArrayWriter, items: &ByTopic<ReplicaItem>, directory: Uuid) {
+    for (name, items) in items.topics() {
+        let mut partitions = topics.inner();
+        partitions.extend(items.iter().filter_map(|item| item.in_directory(directory)));
+        if !partitions.is_empty() {
+            topics.push_around(partitions, |partitions| DescribeLogDirsTopic { name, partitions });
+        }
+    }
 }
 
 impl PartitionApi for DescribeLogDirs {
@@ -85,37 +84,35 @@ impl PartitionApi for DescribeLogDirs {
     fn respond(&self, ctx: &mut Context<'_>, items: &ByTopic<ReplicaItem>) {
         let broker = ctx.image.brokers.get(&ctx.view.identity.node);
         let directories = broker.map_or(&[][..], |broker| &broker.log_directories);
-        let directories: Vec<_> = directories.iter().filter(|it| !is_retired(ctx, it)).collect();
-        let partitions: Vec<_> = directories.iter().map(|it| partitions_in(items, it.id)).collect();
-        let topics = lists_of(partitions.iter(), |topics| {
-            topics.iter().map(|(name, partitions)| DescribeLogDirsTopic {
-                name,
-                partitions: Array::new(partitions),
-            })
-        });
         let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
         let store = ctx.service.store();
-        let results = nest(&directories, &topics, |directory, topics| {
+        let mut results = ArrayWriter::of::<DescribeLogDirsResponse<'_>>(ctx.version);
+        for directory in directories.iter().filter(|it| !is_retired(ctx, it)) {
             if !directory.is_online {
                 let error_code = ErrorCode::KafkaStorageError.code();
                 let log_dir = directory.path.as_str();
-                return DescribeLogDirsResult { error_code, log_dir, ..Default::default() };
+                results.push(&DescribeLogDirsResult { error_code, log_dir, ..Default::default() });
+                continue;
             }
             let found = store.directories().find(|it| it.directory.id == directory.id);
             let space = found.and_then(|found| found.space);
             let is_full = ctx.service.leading().space.is_full(directory.id)
                 || store.refusing_directories(ctx.now.instant).any(|id| id == directory.id);
-            DescribeLogDirsResult {
+            let mut topics = results.inner();
+            push_topics(&mut topics, items, directory.id);
+            results.push_around(topics, |topics| DescribeLogDirsResult {
                 log_dir: &directory.path,
                 topics,
                 total_bytes: space.map_or(-1, |space| bytes(space.total_bytes)),
                 usable_bytes: space.map_or(-1, |it| if is_full { 0 } else { bytes(it.free_bytes) }),
                 is_cordoned: ctx.view.settings.is_cordoned(&directory.path),
                 ..Default::default()
-            }
+            });
+        }
+        ctx.write_around(results, |results| DescribeLogDirsResponse {
+            results,
+            ..Default::default()
         });
-        let results = Array::new(&results);
-        ctx.write(&DescribeLogDirsResponse { results, ..Default::default() });
     }
 }
 

@@ -3,13 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::acl::{AclOperation, AclResource};
-use crate::calls::arrays::nest;
 use crate::partitions::{ActiveProducer, Answer, Ask};
 use crate::protocol::messages::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, PartitionResponse, ProducerState,
     TopicResponse,
 };
-use crate::protocol::{Array, ErrorCode};
+use crate::protocol::{Array, ArrayWriter, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::error::ask_error_code;
 use crate::request::partition_call::{ByTopic, PartitionApi, PartitionCall};
@@ -77,16 +76,20 @@ impl PartitionApi for DescribeProducers {
     }
 
     fn respond(&self, ctx: &mut Context<'_>, items: &ByTopic<ProducersItem>) {
-        let found = |item: &ProducersItem| {
-            let producers = item.1.as_ref().and_then(|found| found.as_ref().ok());
-            producers.into_iter().flatten().map(producer_state).collect()
-        };
-        let producers: Vec<Vec<ProducerState>> = items.iter().map(found).collect();
-        let partitions = nest(items.iter(), &producers, partition);
-        let topics =
-            items.group(&partitions, |name, partitions| TopicResponse { name, partitions });
-        let topics = Array::new(&topics);
-        ctx.write(&DescribeProducersResponse { topics, ..Default::default() });
+        let mut topics = ArrayWriter::of::<DescribeProducersResponse<'_>>(ctx.version);
+        for (name, items) in items.topics() {
+            let mut partitions = topics.inner();
+            for item in items {
+                let mut producers = partitions.inner();
+                producers.extend(item.1.iter().flatten().flatten().map(producer_state));
+                partitions.push_around(producers, |producers| partition(item, producers));
+            }
+            topics.push_around(partitions, |partitions| TopicResponse { name, partitions });
+        }
+        ctx.write_around(topics, |topics| DescribeProducersResponse {
+            topics,
+            ..Default::default()
+        });
     }
 }
 

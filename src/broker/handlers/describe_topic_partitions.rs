@@ -7,14 +7,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::acl::{AclOperation, AclResource};
-use crate::calls::arrays::{lists_of, nest};
 use crate::metadata::{PartitionState, Topic, validate_topic_name};
 use crate::partitions::is_internal;
 use crate::protocol::messages::describe_topic_partitions::{
     Cursor, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
     DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
-use crate::protocol::{Array, ErrorCode};
+use crate::protocol::{Array, ArrayWriter, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::replicas::Replicas;
 use crate::types::CollectTree as _;
@@ -37,9 +36,9 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let request = decode!(frame, DescribeTopicPartitionsRequest, "a DescribeTopicPartitions");
     if request.cursor.is_some_and(|cursor| cursor.partition_index < 0) {
         let names = request.topics.iter().map(|topic| topic.name);
-        let refused = Vec::from_iter(names.map(|name| failed(name, ErrorCode::InvalidRequest)));
-        let topics = Array::new(&refused);
-        return ctx.respond(&DescribeTopicPartitionsResponse { topics, ..Default::default() });
+        let mut topics = ArrayWriter::of::<DescribeTopicPartitionsResponse<'_>>(ctx.version);
+        topics.extend(names.map(|name| failed(name, ErrorCode::InvalidRequest)));
+        return write(ctx, topics, None);
     }
     let image = Arc::clone(ctx.image);
     let from = request.cursor.map_or("", |cursor| cursor.topic_name);
@@ -85,39 +84,49 @@ fn respond(
     (shown, denied): (&[Shown<'_>], &[&str]),
     next_cursor: Option<Cursor<'_>>,
 ) -> Handled {
-    let replicas = lists_of(shown, |it| Replicas::of(ctx.image, frame.listener, it.states()));
-    let partitions = lists_of(shown.iter().zip(&replicas), |(shown, of)| partitions_of(shown, of));
-    let mut topics = nest(shown, &partitions, |shown, partitions| {
+    let mut topics = ArrayWriter::of::<DescribeTopicPartitionsResponse<'_>>(ctx.version);
+    for shown in shown {
+        let mut partitions = topics.inner();
+        for (index, state) in (shown.first as i32..).zip(shown.states()) {
+            let replicas = Replicas::of(ctx.image, frame.listener, state);
+            partitions.push(&partition(index, state, &replicas));
+        }
         let operations =
             ctx.authorized_operations(frame.requester, true, AclResource::Topic, shown.name);
-        DescribeTopicPartitionsResponseTopic {
+        topics.push_around(partitions, |partitions| DescribeTopicPartitionsResponseTopic {
             topic_authorized_operations: operations,
             ..topic(shown, partitions)
-        }
-    });
+        });
+    }
     topics.extend(denied.iter().map(|name| failed(name, ErrorCode::TopicAuthorizationFailed)));
-    let topics = Array::new(&topics);
-    ctx.respond(&DescribeTopicPartitionsResponse { topics, next_cursor, ..Default::default() })
+    write(ctx, topics, next_cursor)
 }
 
-fn partitions_of<'a>(
-    shown: &Shown<'_>,
-    replicas: &'a [Replicas],
-) -> Vec<DescribeTopicPartitionsResponsePartition<'a>> {
-    (shown.first as i32..)
-        .zip(shown.states().iter().zip(replicas))
-        .map(|(partition_index, (state, replicas))| DescribeTopicPartitionsResponsePartition {
-            error_code: replicas.error.code(),
-            partition_index,
-            leader_id: replicas.leader,
-            leader_epoch: state.leader_epoch.get(),
-            replica_nodes: Array::new(&replicas.all),
-            isr_nodes: Array::new(&replicas.in_sync),
-            eligible_leader_replicas: Some(Array::new(&replicas.eligible)),
-            last_known_elr: Some(Array::new(&replicas.last_known_eligible)),
-            offline_replicas: Array::new(&replicas.offline),
-        })
-        .collect()
+fn write(ctx: &mut Context<'_>, topics: ArrayWriter, next_cursor: Option<Cursor<'_>>) -> Handled {
+    ctx.write_around(topics, |topics| DescribeTopicPartitionsResponse {
+        topics,
+        next_cursor,
+        ..Default::default()
+    });
+    Handled::Responded
+}
+
+fn partition<'a>(
+    partition_index: i32,
+    state: &PartitionState,
+    replicas: &'a Replicas,
+) -> DescribeTopicPartitionsResponsePartition<'a> {
+    DescribeTopicPartitionsResponsePartition {
+        error_code: replicas.error.code(),
+        partition_index,
+        leader_id: replicas.leader,
+        leader_epoch: state.leader_epoch.get(),
+        replica_nodes: Array::new(&replicas.all),
+        isr_nodes: Array::new(&replicas.in_sync),
+        eligible_leader_replicas: Some(Array::new(&replicas.eligible)),
+        last_known_elr: Some(Array::new(&replicas.last_known_eligible)),
+        offline_replicas: Array::new(&replicas.offline),
+    }
 }
 
 fn topic<'a>(

@@ -5,13 +5,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::acl::{AclOperation, AclResource};
-use crate::calls::arrays::lists_of;
 use crate::coordinator::transaction::{TransactionError, TransactionRequest, TransactionResponse};
 use crate::metadata::TRANSACTIONS_TOPIC;
 use crate::protocol::messages::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,
 };
-use crate::protocol::{ApiKey, Array, ErrorCode};
+use crate::protocol::{ApiKey, Array, ArrayWriter, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{QUESTIONS_MAX, Respond};
 use crate::request::error::transaction_error_code;
@@ -49,26 +48,28 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 
 impl Respond<TransactionResponse> for DescribeTransactions {
     fn respond(&self, ctx: &mut Context<'_>, answers: Vec<TransactionResponse>) {
-        let partitions = lists_of(&answers, |answer| match answer {
-            TransactionResponse::Described(metadata) => metadata.partitions.by_topic(),
-            _ => Vec::new(),
-        });
-        let topics = lists_of(&partitions, |topics| {
-            let topics = topics.iter().filter(|(topic, _)| {
+        let mut states = ArrayWriter::of::<DescribeTransactionsResponse<'_>>(ctx.version);
+        for (id, answer) in self.ids.iter().zip(answers) {
+            let partitions = match &answer {
+                TransactionResponse::Described(metadata) => metadata.partitions.by_topic(),
+                _ => Vec::new(),
+            };
+            let seen = partitions.iter().filter(|(topic, _)| {
                 ctx.sees(&self.requester, AclOperation::Describe, AclResource::Topic, topic)
             });
-            Vec::from_iter(topics.map(|(topic, it)| TopicData { topic, partitions: it.into() }))
-        });
-        let states = self.ids.iter().zip(&answers).zip(&topics);
-        let states = states.map(|((id, it), topics)| state(id, it, topics, ctx.version));
-        let denied = self.denied.iter().map(|transactional_id| TransactionState {
+            let topics =
+                Vec::from_iter(seen.map(|(topic, it)| TopicData { topic, partitions: it.into() }));
+            states.push(&state(id, &answer, &topics, ctx.version));
+        }
+        states.extend(self.denied.iter().map(|transactional_id| TransactionState {
             error_code: ErrorCode::TransactionalIdAuthorizationFailed.code(),
             transactional_id,
             ..Default::default()
+        }));
+        ctx.write_around(states, |transaction_states| DescribeTransactionsResponse {
+            transaction_states,
+            ..Default::default()
         });
-        let states: Vec<_> = states.chain(denied).collect();
-        let transaction_states = Array::new(&states);
-        ctx.write(&DescribeTransactionsResponse { transaction_states, ..Default::default() });
     }
 }
 

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use super::names::{distinct, refuse_too_many};
 use super::refusals::Reason;
 use crate::acl::{AclOperation, AclResource};
 use crate::controller::Answer;
@@ -11,7 +12,7 @@ use crate::metadata::{Image, PartitionState};
 use crate::protocol::messages::find_coordinator::{
     Coordinator, FindCoordinatorRequest, FindCoordinatorResponse,
 };
-use crate::protocol::{Array, ErrorCode};
+use crate::protocol::{ArrayWriter, ErrorCode};
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::request::coordinator_topics::CoordinatorKind;
 use crate::types::NodeId;
@@ -43,9 +44,12 @@ struct FindCoordinator {
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let request = decode!(frame, FindCoordinatorRequest, "a FindCoordinator");
+    if let Some(refusal) = refuse_too_many(ctx, request.coordinator_keys.len()) {
+        return refusal;
+    }
     let keys: Vec<&str> = match frame.version {
         ..BATCHED_FROM => vec![request.key],
-        _ => request.coordinator_keys.iter().collect(),
+        _ => distinct(request.coordinator_keys).collect(),
     };
     let kind = match request.key_type {
         GROUP => Ok(CoordinatorKind::Groups),
@@ -140,10 +144,12 @@ fn respond(
             ..Default::default()
         });
     }
-    let coordinators: Vec<Coordinator<'_>> =
-        keys.iter().map(|key| Coordinator { key: &key.0, ..coordinator_of(key) }).collect();
-    let coordinators = Array::new(&coordinators);
-    ctx.write(&FindCoordinatorResponse { coordinators, ..Default::default() });
+    let mut coordinators = ArrayWriter::of::<FindCoordinatorResponse<'_>>(ctx.version);
+    coordinators.extend(keys.iter().map(|key| Coordinator { key: &key.0, ..coordinator_of(key) }));
+    ctx.write_around(coordinators, |coordinators| FindCoordinatorResponse {
+        coordinators,
+        ..Default::default()
+    });
 }
 
 fn leader_of<'a>(

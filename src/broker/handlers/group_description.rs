@@ -2,6 +2,7 @@
 
 use core::fmt::Debug;
 
+use super::names::{distinct, refuse_too_many};
 use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::group::{GroupError, Refused, Request, Response};
 use crate::protocol::Array;
@@ -41,7 +42,10 @@ pub(super) fn describe<A: DescribeApi>(
     is_served: bool,
     api: A,
 ) -> Handled {
-    let (groups, requester) = (groups.iter().map(str::to_owned), frame.requester.clone());
+    if let Some(refusal) = refuse_too_many(ctx, groups.len()) {
+        return refusal;
+    }
+    let (groups, requester) = (distinct(groups).map(str::to_owned), frame.requester.clone());
     if !is_served {
         // No message is repeated for each of the groups, which may be millions.
         api.write(ctx, groups.map(|id| (id, Err(GroupError::UnsupportedVersion.into()))).collect());

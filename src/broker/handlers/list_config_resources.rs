@@ -7,7 +7,7 @@ use crate::metadata::{Image, resource_type};
 use crate::protocol::messages::list_config_resources::{
     ConfigResource, ListConfigResourcesRequest, ListConfigResourcesResponse,
 };
-use crate::protocol::{Array, ErrorCode};
+use crate::protocol::{ArrayWriter, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 
 const TYPES: [i8; 5] = [
@@ -29,21 +29,23 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         0 => *kind == resource_type::CLIENT_METRICS,
         _ => wanted.is_empty() || wanted.contains(kind),
     };
-    let kinds = TYPES.into_iter().filter(is_wanted);
-    let named = Vec::from_iter(kinds.map(|kind| (kind, names(ctx.image, kind))));
-    let resources = Vec::from_iter(named.iter().flat_map(|(kind, names)| {
-        names.iter().map(|resource_name| ConfigResource { resource_name, resource_type: *kind })
-    }));
-    let config_resources = Array::new(&resources);
-    ctx.respond(&ListConfigResourcesResponse { config_resources, ..Default::default() })
+    let mut resources = ArrayWriter::of::<ListConfigResourcesResponse<'_>>(ctx.version);
+    TYPES.into_iter().filter(is_wanted).for_each(|kind| push_all(&mut resources, ctx.image, kind));
+    ctx.write_around(resources, |config_resources| ListConfigResourcesResponse {
+        config_resources,
+        ..Default::default()
+    });
+    Handled::Responded
 }
 
-fn names(image: &Image, kind: i8) -> Vec<String> {
+fn push_all(resources: &mut ArrayWriter, image: &Image, kind: i8) {
+    let mut push =
+        |name: &str| resources.push(&ConfigResource { resource_name: name, resource_type: kind });
     match kind {
-        resource_type::TOPIC => image.topics().map(|topic| topic.name.to_string()).collect(),
+        resource_type::TOPIC => image.topics().for_each(|topic| push(&topic.name)),
         resource_type::BROKER | resource_type::BROKER_LOGGER => {
-            image.brokers.keys().map(ToString::to_string).collect()
+            image.brokers.keys().for_each(|node| push(&node.to_string()));
         }
-        _ => image.resources(kind).map(str::to_owned).collect(),
+        _ => image.resources(kind).for_each(push),
     }
 }

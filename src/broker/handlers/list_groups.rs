@@ -4,7 +4,7 @@
 use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::group::{ListRequest, Request, Response};
 use crate::partitions::CoordinatorRequest;
-use crate::protocol::Array;
+use crate::protocol::ArrayWriter;
 use crate::protocol::messages::list_groups::{
     ListGroupsRequest, ListGroupsResponse, ListedGroup as Listed,
 };
@@ -32,29 +32,29 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
 impl Respond for ListGroups {
     fn respond(&self, ctx: &mut Context<'_>, answers: Vec<Response>) {
         let mut error_code = 0;
-        let mut groups = Vec::new();
+        let mut groups = ArrayWriter::of::<ListGroupsResponse<'_>>(ctx.version);
+        let sees_all = ctx.holds_on_cluster(&self.0, AclOperation::Describe);
         for answer in answers {
-            match answer_of!(answer, Response::List) {
-                Ok(listed) => groups.extend(listed),
+            let listed = answer_of!(answer, Response::List).unwrap_or_else(|error| {
                 // As in Kafka, the groups of the other partitions are still listed.
-                Err(error) => error_code = group_error_code(error).code(),
-            }
-        }
-        if !ctx.holds_on_cluster(&self.0, AclOperation::Describe) {
-            groups.retain(|it| {
-                ctx.sees(&self.0, AclOperation::Describe, AclResource::Group, &it.group)
+                error_code = group_error_code(error).code();
+                Vec::new()
             });
-        }
-        let listed: Vec<Listed<'_>> = groups
-            .iter()
-            .map(|group| Listed {
+            let seen = listed.iter().filter(|group| {
+                sees_all
+                    || ctx.sees(&self.0, AclOperation::Describe, AclResource::Group, &group.group)
+            });
+            groups.extend(seen.map(|group| Listed {
                 group_id: &group.group,
                 protocol_type: &group.protocol_type,
                 group_state: group.state.name(),
                 group_type: group.kind,
-            })
-            .collect();
-        let groups = Array::new(&listed);
-        ctx.write(&ListGroupsResponse { error_code, groups, ..Default::default() });
+            }));
+        }
+        ctx.write_around(groups, |groups| ListGroupsResponse {
+            error_code,
+            groups,
+            ..Default::default()
+        });
     }
 }

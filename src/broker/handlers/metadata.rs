@@ -11,8 +11,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::names::refuse_too_many;
 use crate::acl::{AclOperation, AclResource, CLUSTER_NAME};
-use crate::calls::arrays::{lists_of, nest};
 use crate::config::Endpoint;
 use crate::controller::{Allowance, Answer, Command, CreateTopicError, NewTopic, schemas_topic};
 use crate::metadata::{Broker, Image, PartitionState, Topic, validate_topic_name};
@@ -21,7 +21,7 @@ use crate::protocol::messages::metadata::{
     MetadataRequest, MetadataResponse, MetadataResponseBroker, MetadataResponsePartition,
     MetadataResponseTopic,
 };
-use crate::protocol::{ApiKey, Array, ErrorCode};
+use crate::protocol::{ApiKey, Array, ArrayWriter, ErrorCode};
 use crate::request::authorizer::NO_OPERATIONS;
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::request::replicas::Replicas;
@@ -66,6 +66,9 @@ struct Metadata {
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let request = decode!(frame, MetadataRequest, "a Metadata");
+    if let Some(refusal) = refuse_too_many(ctx, request.topics.map_or(0, |it| it.len())) {
+        return refusal;
+    }
     let operations = (
         request.include_cluster_authorized_operations,
         request.include_topic_authorized_operations,
@@ -217,14 +220,29 @@ impl MetadataQuery {
             Some(view) => view.topics[index],
             None => Some(unrestricted(self.operations.1, AclResource::Topic)),
         };
-        let all: Vec<Wanted>;
-        let wanted: Vec<(&Wanted, Option<i32>)> = match &self.wanted {
-            Some(named) => named.iter().zip((0..named.len()).map(operations)).collect(),
-            None => {
-                all = image.topics().map(|topic| Wanted::Name(topic.name.to_string())).collect();
-                all.iter().zip((0..all.len()).map(operations)).filter(|it| it.1.is_some()).collect()
+        let mut topics = ArrayWriter::of::<MetadataResponse<'_>>(self.version);
+        match &self.wanted {
+            Some(named) => {
+                for (index, wanted) in named.iter().enumerate() {
+                    let found = match wanted {
+                        Wanted::Name(name) => image.topic_named(name),
+                        Wanted::Id(id) => image.topic(*id),
+                    };
+                    match (found, operations(index)) {
+                        (Some(topic), Some(allowed)) => {
+                            self.push_topic(&mut topics, &image, topic, allowed);
+                        }
+                        (_, allowed) => topics.push(&self.failed(wanted, allowed)),
+                    }
+                }
             }
-        };
+            None => {
+                for (index, topic) in image.topics().enumerate() {
+                    let Some(allowed) = operations(index) else { continue };
+                    self.push_topic(&mut topics, &image, topic, allowed);
+                }
+            }
+        }
         let brokers: Vec<MetadataResponseBroker<'_>> = named_brokers(&image, &self.listener, false)
             .map(|(broker, endpoint)| MetadataResponseBroker {
                 node_id: broker.id.get(),
@@ -233,27 +251,12 @@ impl MetadataQuery {
                 rack: broker.rack.as_deref(),
             })
             .collect();
-        let found: Vec<Option<&Arc<Topic>>> = wanted
-            .iter()
-            .map(|(wanted, operations)| match wanted {
-                _ if operations.is_none() => None,
-                Wanted::Name(name) => image.topic_named(name),
-                Wanted::Id(id) => image.topic(*id),
-            })
-            .collect();
-        let states = || found.iter().map(|topic| topic.map_or(&[][..], |it| &it.partitions));
-        let replicas = lists_of(states(), |states| Replicas::of(&image, &self.listener, states));
-        let partitions =
-            lists_of(states().zip(&replicas), |(it, of)| partitions_of(self.version, it, of));
-        let topics = nest(wanted.iter().zip(found), &partitions, |(wanted, topic), partitions| {
-            self.topic(*wanted, topic, partitions)
-        });
-        let cluster_id = image.cluster_id.to_string();
-        ctx.write(&MetadataResponse {
+        let (cluster_id, controller_id) = (image.cluster_id.to_string(), controller_id(ctx));
+        ctx.write_around(topics, |topics| MetadataResponse {
             brokers: Array::new(&brokers),
             cluster_id: Some(&cluster_id),
-            controller_id: controller_id(ctx),
-            topics: Array::new(&topics),
+            controller_id,
+            topics,
             cluster_authorized_operations: match &self.view {
                 Some(view) => view.cluster_operations,
                 None => unrestricted(self.operations.0, AclResource::Cluster),
@@ -262,23 +265,25 @@ impl MetadataQuery {
         });
     }
 
-    fn topic<'a>(
-        &'a self,
-        (wanted, operations): (&'a Wanted, Option<i32>),
-        topic: Option<&'a Arc<Topic>>,
-        partitions: Array<'a, MetadataResponsePartition<'a>>,
-    ) -> MetadataResponseTopic<'a> {
-        let asked = operations.unwrap_or(NO_OPERATIONS);
-        if let Some(topic) = topic {
-            return MetadataResponseTopic {
-                error_code: 0,
-                name: Some(&topic.name),
-                topic_id: topic.id,
-                is_internal: is_internal(&topic.name),
-                partitions,
-                topic_authorized_operations: asked,
-            };
+    fn push_topic(&self, topics: &mut ArrayWriter, image: &Image, topic: &Topic, operations: i32) {
+        let mut partitions = topics.inner();
+        for (index, state) in (0..).zip(topic.partitions.iter()) {
+            let replicas = Replicas::of(image, &self.listener, state);
+            partitions.push(&partition(self.version, (index, state), &replicas));
         }
+        topics.push_around(partitions, |partitions| MetadataResponseTopic {
+            error_code: 0,
+            name: Some(&topic.name),
+            topic_id: topic.id,
+            is_internal: is_internal(&topic.name),
+            partitions,
+            topic_authorized_operations: operations,
+        });
+    }
+
+    /// A topic that does not exist, or that the client may not describe.
+    fn failed<'a>(&self, wanted: &'a Wanted, operations: Option<i32>) -> MetadataResponseTopic<'a> {
+        let asked = operations.unwrap_or(NO_OPERATIONS);
         let (name, topic_id, error) = match wanted {
             Wanted::Id(id) => (None, *id, ErrorCode::UnknownTopicId),
             Wanted::Name(name) => {
@@ -304,28 +309,25 @@ impl MetadataQuery {
     }
 }
 
-fn partitions_of<'a>(
+fn partition<'a>(
     version: i16,
-    states: &[PartitionState],
-    replicas: &'a [Replicas],
-) -> Vec<MetadataResponsePartition<'a>> {
-    (0..)
-        .zip(states.iter().zip(replicas))
-        .map(|(partition_index, (state, replicas))| MetadataResponsePartition {
-            error_code: match replicas.error {
-                ErrorCode::ListenerNotFound if version < LISTENER_NOT_FOUND_FROM => {
-                    ErrorCode::LeaderNotAvailable.code()
-                }
-                error => error.code(),
-            },
-            partition_index,
-            leader_id: replicas.leader,
-            leader_epoch: state.leader_epoch.get(),
-            replica_nodes: Array::new(&replicas.all),
-            isr_nodes: Array::new(&replicas.in_sync),
-            offline_replicas: Array::new(&replicas.offline),
-        })
-        .collect()
+    (partition_index, state): (i32, &PartitionState),
+    replicas: &'a Replicas,
+) -> MetadataResponsePartition<'a> {
+    MetadataResponsePartition {
+        error_code: match replicas.error {
+            ErrorCode::ListenerNotFound if version < LISTENER_NOT_FOUND_FROM => {
+                ErrorCode::LeaderNotAvailable.code()
+            }
+            error => error.code(),
+        },
+        partition_index,
+        leader_id: replicas.leader,
+        leader_epoch: state.leader_epoch.get(),
+        replica_nodes: Array::new(&replicas.all),
+        isr_nodes: Array::new(&replicas.in_sync),
+        offline_replicas: Array::new(&replicas.offline),
+    }
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! OffsetFetch: reads the committed offsets of groups.
 
+use super::names::{PARTITIONS_PER_NAME, drop_repeated_offsets, refuse_too_many};
 use crate::acl::{AclOperation, AclResource};
-use crate::calls::arrays::{lists_of, nest};
 use crate::coordinator::group::{
     FetchGroup, FetchRequest, FetchTopic, FetchedGroup, FetchedPartition, Request, Response,
 };
@@ -10,7 +10,7 @@ use crate::protocol::messages::offset_fetch::{
     OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,
     OffsetFetchResponseTopics,
 };
-use crate::protocol::{Array, ErrorCode};
+use crate::protocol::{ArrayWriter, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::coordinator_call::{Respond, in_order};
 use crate::request::error::group_error_code;
@@ -40,10 +40,14 @@ struct OffsetFetch {
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let request = decode!(frame, OffsetFetchRequest, "an OffsetFetch");
+    if let Some(refusal) = refuse_too_many(ctx, count_names(&request)) {
+        return refusal;
+    }
     let mut groups: Vec<FetchGroup> = match frame.version {
         ..BATCHED_FROM => vec![only_group(&request)],
         _ => request.groups.iter().map(|group| look_up(ctx, frame.version, &group)).collect(),
     };
+    drop_repeated_offsets(&mut groups);
     let topics = match (&groups[..], frame.version) {
         ([only], ..GROUP_ERROR_FROM) => only.topics.clone().unwrap_or_default(),
         _ => Vec::new(),
@@ -57,6 +61,13 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         |groups| Request::Fetch(FetchRequest { groups, require_stable }),
         |places| OffsetFetch { places, requester, refused, topics },
     )
+}
+
+fn count_names(request: &OffsetFetchRequest<'_>) -> usize {
+    let of_one = request.topics.into_iter().flatten().map(|topic| topic.partition_indexes.len());
+    let of_many = request.groups.iter().flat_map(|group| group.topics).flatten();
+    let partitions = of_one.chain(of_many.map(|topic| topic.partition_indexes.len()));
+    request.groups.len() + partitions.map(|count| 1 + count / PARTITIONS_PER_NAME).sum::<usize>()
 }
 
 /// Removes and returns the topics that have unknown ids or that the client may not describe.
@@ -143,29 +154,34 @@ impl Respond for OffsetFetch {
     }
 }
 
-/// Builds the lists of partitions for the topics that the coordinator has found, and then for the
-/// refused ones. Old and new versions have different types with the same fields.
-macro_rules! partitions {
-    ($row:ident, $group:expr, $refused:expr) => {{
-        let found = $group.topics.iter().flatten().map(|topic| {
-            Vec::from_iter(topic.partitions.iter().map(|partition| $row {
+/// Encodes the topics that the coordinator has found, and then the refused ones. Old and new
+/// versions have different types with the same fields.
+macro_rules! push_topics {
+    ($topics:ident, $row:ident, $group:expr, $refused:expr,
+     |$name:ident, $id:pat_param, $rows:ident| $topic:expr) => {
+        for topic in $group.topics.iter().flatten() {
+            let (mut rows, $name, $id) = ($topics.inner(), &topic.name, topic.id);
+            rows.extend(topic.partitions.iter().map(|partition| $row {
                 partition_index: partition.partition.get(),
                 committed_offset: partition.offset.map_or(-1, |offset| offset.get()),
                 committed_leader_epoch: partition.leader_epoch.get(),
                 metadata: Some(&partition.metadata),
                 error_code: error_code(partition),
-            }))
-        });
-        Vec::from_iter(found.chain($refused.iter().map(|(topic, error)| {
-            Vec::from_iter(topic.partitions.iter().map(|partition| $row {
+            }));
+            $topics.push_around(rows, |$rows| $topic);
+        }
+        for (topic, error) in $refused {
+            let (mut rows, $name, $id) = ($topics.inner(), &topic.name, topic.id);
+            rows.extend(topic.partitions.iter().map(|partition| $row {
                 partition_index: partition.get(),
                 committed_offset: -1,
                 committed_leader_epoch: -1,
                 metadata: Some(""),
                 error_code: error.code(),
-            }))
-        })))
-    }};
+            }));
+            $topics.push_around(rows, |$rows| $topic);
+        }
+    };
 }
 
 impl OffsetFetch {
@@ -176,42 +192,43 @@ impl OffsetFetch {
             Ok(_) => self.refused[0].iter().map(|(topic, error)| (topic, *error)).collect(),
             Err(error) => self.topics.iter().map(|it| (it, group_error_code(*error))).collect(),
         };
-        let partitions = partitions!(OffsetFetchResponsePartition, group, refused);
-        let found = group.topics.iter().flatten().map(|topic| &topic.name);
-        let names = found.chain(refused.iter().map(|(topic, _)| &topic.name));
-        let topics = nest(names, &partitions, |name, partitions| OffsetFetchResponseTopic {
-            name,
-            partitions,
-        });
-        ctx.write(&OffsetFetchResponse {
-            topics: Array::new(&topics),
+        let mut topics = ArrayWriter::of::<OffsetFetchResponse<'_>>(ctx.version);
+        push_topics!(
+            topics,
+            OffsetFetchResponsePartition,
+            group,
+            refused,
+            |name, _, partitions| { OffsetFetchResponseTopic { name, partitions } }
+        );
+        ctx.write_around(topics, |topics| OffsetFetchResponse {
+            topics,
             error_code: if per_partition { 0 } else { code },
             ..Default::default()
         });
     }
 
     fn respond_all(&self, ctx: &mut Context<'_>, groups: &[FetchedGroup]) {
-        let partitions = groups
-            .iter()
-            .zip(&self.refused)
-            .map(|(group, refused)| partitions!(OffsetFetchResponsePartitions, group, refused));
-        let partitions = Vec::from_iter(partitions);
-        let topics = groups.iter().zip(&self.refused).zip(&partitions);
-        let topics = lists_of(topics, |((group, refused), partitions)| {
-            let known = group.topics.iter().flatten().map(|topic| (&topic.name, topic.id));
-            let names = known.chain(refused.iter().map(|(topic, _)| (&topic.name, topic.id)));
-            nest(names, partitions, |(name, topic_id), partitions| OffsetFetchResponseTopics {
-                name,
-                topic_id,
-                partitions,
-            })
-        });
-        let groups = nest(groups, &topics, |group, topics| OffsetFetchResponseGroup {
-            group_id: &group.group,
-            topics: if group.topics.is_err() { Array::EMPTY } else { topics },
-            error_code: group.topics.as_ref().err().map_or(0, |it| group_error_code(*it).code()),
-        });
-        ctx.write(&OffsetFetchResponse { groups: Array::new(&groups), ..Default::default() });
+        let mut results = ArrayWriter::of::<OffsetFetchResponse<'_>>(ctx.version);
+        for (group, refused) in groups.iter().zip(&self.refused) {
+            let mut topics = results.inner();
+            let refused = refused.iter().filter(|_| group.topics.is_ok());
+            push_topics!(
+                topics,
+                OffsetFetchResponsePartitions,
+                group,
+                refused,
+                |name, id, rows| {
+                    OffsetFetchResponseTopics { name, topic_id: id, partitions: rows }
+                }
+            );
+            let error = group.topics.as_ref().err();
+            results.push_around(topics, |topics| OffsetFetchResponseGroup {
+                group_id: &group.group,
+                topics,
+                error_code: error.map_or(0, |it| group_error_code(*it).code()),
+            });
+        }
+        ctx.write_around(results, |groups| OffsetFetchResponse { groups, ..Default::default() });
     }
 }
 

@@ -8,6 +8,7 @@ use crate::coordinator::group::{
 };
 use crate::handlers::group_description::{DescribeApi, GroupResults, describe, described_group};
 use crate::protocol::Array;
+use crate::protocol::ArrayWriter;
 use crate::protocol::messages::streams_group_describe::{
     self as wire, Assignment, DescribedGroup, Endpoint, KeyValue, Member,
     StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, Subtopology, TaskIds, TopicInfo,
@@ -46,28 +47,35 @@ impl DescribeApi for StreamsGroupDescribe {
     }
 
     fn write(&self, ctx: &mut Context<'_>, groups: GroupResults<(Self::Group, i32)>) {
-        let topologies = || groups.iter().map(|(_, it)| it.as_ref().ok()?.0.topology.as_ref());
-        let settings: Vec<Settings<'_>> = topologies().map(all_settings).collect();
-        let lists = topologies().zip(&settings).map(|(it, settings)| all_lists(it, settings));
-        let lists: Vec<Vec<SubtopologyLists<'_>>> = lists.collect();
-        let subtopologies = lists_of(lists.iter(), |lists| lists.iter().map(Subtopology::from));
-        let members = groups.iter().map(|(_, group)| group.iter().flat_map(|(it, _)| &it.members));
-        let lists = lists_of(members, |it| it.map(MemberLists::of));
-        let members = lists_of(&lists, |it| it.iter().map(Member::from));
-        let groups = nest(groups.iter().zip(&subtopologies), &members, |(it, parts), members| {
+        let mut described = ArrayWriter::of::<StreamsGroupDescribeResponse<'_>>(ctx.version);
+        for result in &groups {
+            let found = result.1.as_ref().ok().map(|(group, _)| group);
+            let topology = found.and_then(|group| group.topology.as_ref());
+            let settings = all_settings(topology);
+            let lists = all_lists(topology, &settings);
+            let parts = Vec::from_iter(lists.iter().map(Subtopology::from));
             let topology = |it: &Topology| wire::Topology {
                 epoch: it.epoch,
-                subtopologies: Some(parts.into()),
+                subtopologies: Some((&parts).into()),
             };
-            described_group!(
-                it,
-                members,
-                |group| topology = group.topology.as_ref().map(topology),
-                topology_description_status = self.description_status,
-                assignor_name = Some(ASSIGNOR)
-            )
+            let mut members = described.inner();
+            for member in found.iter().flat_map(|group| &group.members) {
+                members.push(&Member::from(&MemberLists::of(member)));
+            }
+            described.push_around(members, |members| {
+                described_group!(
+                    result,
+                    members,
+                    |group| topology = group.topology.as_ref().map(topology),
+                    topology_description_status = self.description_status,
+                    assignor_name = Some(ASSIGNOR)
+                )
+            });
+        }
+        ctx.write_around(described, |groups| StreamsGroupDescribeResponse {
+            groups,
+            ..Default::default()
         });
-        ctx.write(&StreamsGroupDescribeResponse { groups: (&groups).into(), ..Default::default() });
     }
 }
 

@@ -17,7 +17,7 @@ use crate::partitions::{
     Answer, Ask, CoordinatorRequest, OperationId, PartitionService, Partitions, ShardView,
 };
 use crate::prng::Prng;
-use crate::protocol::{ApiKey, Response};
+use crate::protocol::{ApiKey, Array, ArrayWriter, Field, Response};
 use crate::store::{Acks, Destination, Reply};
 use crate::types::{ClientFault, ConnectionId, Instant, Now, Requester, ShardId, TopicPartition};
 
@@ -253,6 +253,15 @@ impl<'a> Context<'a> {
     #[inline]
     pub(crate) fn write<'r>(&mut self, response: &impl Response<'r>) {
         self.write_with(response, []);
+    }
+
+    /// Writes a response whose long array was encoded one element at a time.
+    pub(crate) fn write_around<'r, T: Field<'r>, M: Response<'r>>(
+        &mut self,
+        array: ArrayWriter,
+        response: impl FnOnce(Array<'r, T>) -> M,
+    ) {
+        self.state.responder.respond_around(self.correlation_id, array, response);
     }
 
     /// Writes the response to a request that has not waited.

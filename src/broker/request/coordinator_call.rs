@@ -158,8 +158,9 @@ impl Context<'_> {
 
 /// Restores request order for the answers to parts that [`Context::ask_about_groups`] has split.
 pub(crate) fn in_order<T>(places: &[usize], answers: impl Iterator<Item = T>) -> Vec<T> {
-    let mut placed: Vec<(usize, T)> = places.iter().copied().zip(answers).collect();
-    placed.sort_by_key(|(place, _)| *place);
+    let mut placed = Vec::with_capacity(places.len());
+    placed.extend(places.iter().copied().zip(answers));
+    placed.sort_unstable_by_key(|(place, _)| *place);
     placed.into_iter().map(|(_, answer)| answer).collect()
 }
 

@@ -23,12 +23,7 @@ pub(crate) struct Replicas {
 }
 
 impl Replicas {
-    /// Returns the replicas of each partition in `states`.
-    pub(crate) fn of(image: &Image, listener: &str, states: &[PartitionState]) -> Vec<Self> {
-        states.iter().map(|state| Self::of_one(image, listener, state)).collect()
-    }
-
-    fn of_one(image: &Image, listener: &str, state: &PartitionState) -> Self {
+    pub(crate) fn of(image: &Image, listener: &str, state: &PartitionState) -> Self {
         let numbers = |nodes: &[NodeId]| nodes.iter().map(|node| node.get()).collect::<Vec<i32>>();
         let is_away = |node: &&NodeId| {
             image.brokers.get(node).is_none_or(|broker| {

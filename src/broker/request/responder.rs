@@ -5,11 +5,14 @@ use std::collections::VecDeque;
 use crate::connection::{Inserted, InsertedParts};
 use crate::io::MemoryRange;
 use crate::log::Part;
-use crate::protocol::{Response, Writer, write_response};
+use crate::protocol::{Array, ArrayWriter, Field, Response, Writer, write_response};
 
 /// Number of bytes at the start of a shared response that are copied for each client. They cover
 /// the length, header and throttle time of a Metadata response.
 const OWN_HEAD_BYTES: usize = 16;
+/// A larger response leaves together with its buffer. A copy would double its memory, and each
+/// shard would keep a buffer for the largest response that it has ever written.
+const KEPT_BYTES_MAX: usize = 256 << 10;
 
 /// Buffer for one response: the encoded bytes and the parts to insert into them.
 #[derive(Debug, Default)]
@@ -45,8 +48,10 @@ impl Responder {
     /// Turns the written response into a frame that other connections can send too. Everything
     /// after the first `OWN_HEAD_BYTES` moves into shared memory.
     pub(crate) fn share(&mut self) -> SharedFrame {
-        let rest = MemoryRange::copy_of(&self.writer.bytes()[OWN_HEAD_BYTES..]);
-        self.writer.cut_from(OWN_HEAD_BYTES);
+        let mut bytes = self.writer.cut_from(OWN_HEAD_BYTES);
+        bytes.shrink_to_fit();
+        let after_head = OWN_HEAD_BYTES..bytes.len();
+        let rest = MemoryRange::from_vec(bytes).slice(after_head);
         self.parts.push_back(Part::Memory(rest.clone()));
         SharedFrame { head: self.writer.clone(), rest }
     }
@@ -74,6 +79,36 @@ impl Responder {
         // Encoding cannot fail: all names and numbers were validated on arrival.
         write_response(&mut self.writer, correlation_id, version, response)
             .expect("a response that fits its frame");
+    }
+
+    /// Replaces the buffer's contents with a response that has the encoded `array`.
+    pub(crate) fn respond_around<'a, T: Field<'a>, M: Response<'a>>(
+        &mut self,
+        correlation_id: i32,
+        array: ArrayWriter,
+        response: impl FnOnce(Array<'a, T>) -> M,
+    ) {
+        self.writer.clear();
+        self.parts.clear();
+        array
+            .write_response(&mut self.writer, correlation_id, response)
+            .expect("a response that fits its frame");
+    }
+
+    /// Whether [`Responder::take_bytes`] hands the buffer over instead of copying it.
+    #[inline]
+    pub fn is_too_large_to_keep(&self) -> bool {
+        self.writer.bytes().len() > KEPT_BYTES_MAX
+    }
+
+    /// Returns the encoded bytes, without the inserted parts. Call it after all other methods.
+    pub fn take_bytes(&mut self) -> Vec<u8> {
+        if !self.is_too_large_to_keep() {
+            return self.writer.bytes().to_vec();
+        }
+        let mut bytes = core::mem::take(&mut self.writer).into_bytes();
+        bytes.shrink_to_fit();
+        bytes
     }
 
     /// The encoded bytes, without the inserted parts.

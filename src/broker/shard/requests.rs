@@ -553,11 +553,11 @@ impl Shard {
         let mark = Mark { api, ready: now.instant };
         let Some(open) = self.connections.get_mut(connection) else { return };
         let inserted = responder.take_parts();
-        if open.pipeline.is_next(turn) {
+        if open.pipeline.is_next(turn) && !responder.is_too_large_to_keep() {
             write_out(mark, responder.bytes(), inserted, &mut open.outbox);
             open.pipeline.answered(turn, &mut open.outbox);
         } else {
-            let response = Response { mark, bytes: responder.bytes().to_vec(), inserted };
+            let response = Response { mark, bytes: responder.take_bytes(), inserted };
             open.pipeline.respond(turn, Some(response), &mut open.outbox);
         }
         self.flush(connection);

@@ -25,6 +25,18 @@ enum Elements<'a, T> {
 impl<'a, T> Array<'a, T> {
     pub const EMPTY: Self = Self::new(&[]);
 
+    /// Stands for the elements of an [`ArrayWriter`](super::ArrayWriter). No frame has room for an
+    /// array of this length.
+    pub(super) const PLACEHOLDER: Self = {
+        let format = Format { version: 0, flexible: false, open_end: false };
+        Self { elements: Elements::Encoded { bytes: &[], count: u32::MAX, format } }
+    };
+
+    #[inline]
+    pub(super) fn is_placeholder(&self) -> bool {
+        matches!(self.elements, Elements::Encoded { count: u32::MAX, .. })
+    }
+
     pub const fn new(elements: &'a [T]) -> Self {
         Self { elements: Elements::Slice(elements) }
     }

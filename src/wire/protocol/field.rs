@@ -190,6 +190,9 @@ impl<'a, T: Field<'a>> Field<'a> for Option<Array<'a, T>> {
 
     #[inline]
     fn write(&self, writer: &mut Writer, format: Format) {
+        if self.as_ref().is_some_and(Array::is_placeholder) {
+            return writer.placeholder();
+        }
         writer.length(self.as_ref().map(Array::len), format);
         for element in self.iter().flatten() {
             element.write(writer, format);

@@ -7,6 +7,7 @@
 
 mod api;
 mod array;
+mod array_writer;
 mod call;
 mod error_code;
 mod failure;
@@ -23,6 +24,7 @@ mod writer;
 
 pub use api::ApiKey;
 pub use array::{Array, ArrayIter};
+pub use array_writer::ArrayWriter;
 pub use call::{Call, CallFailure, CallResponse, CallResult};
 pub use error_code::ErrorCode;
 pub use failure::{DecodeError, EncodeError};

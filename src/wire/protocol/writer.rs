@@ -116,16 +116,71 @@ impl Writer {
     }
 
     /// Removes the bytes from `position` onward and leaves a gap of the same length (a [`Cut`]),
-    /// which the sender fills.
+    /// which the sender fills. Returns the former buffer, whole.
     ///
     /// # Panics
     ///
     /// Panics if the writer already has a gap, or if the throttle time lies in the removed bytes.
-    pub fn cut_from(&mut self, position: usize) {
+    pub fn cut_from(&mut self, position: usize) -> Vec<u8> {
         assert!(self.cuts.is_empty() && self.throttle_time_at.is_none_or(|at| at + 4 <= position));
         self.cut_bytes = self.bytes.len() - position;
         self.cuts.push(Cut { position, bytes: self.cut_bytes });
-        self.bytes.truncate(position);
+        let head = self.bytes[..position].to_vec();
+        core::mem::replace(&mut self.bytes, head)
+    }
+
+    /// Marks the place of an array whose elements another writer has.
+    #[cold]
+    pub(super) fn placeholder(&mut self) {
+        self.cuts.push(Cut { position: self.bytes.len(), bytes: 0 });
+    }
+
+    /// Replaces the placeholder by an array of `count` encoded `elements`, in their buffer. Without
+    /// a placeholder the message's version lacks the array.
+    pub(super) fn fill_placeholder(mut self, count: usize, elements: Self, format: Format) -> Self {
+        let Some(Cut { position, bytes }) = self.cuts.pop() else { return self };
+        assert!(bytes == 0 && self.cuts.is_empty() && elements.cuts.is_empty(), "no records");
+        let tail = self.bytes.split_off(position);
+        self.length(Some(count), format);
+        self.take_notes(&elements);
+        let head = core::mem::replace(&mut self.bytes, elements.bytes);
+        self.bytes.reserve_exact(head.len() + tail.len());
+        self.bytes.extend_from_slice(&head);
+        self.bytes.rotate_right(head.len());
+        let added = self.bytes.len() - position;
+        self.bytes.extend_from_slice(&tail);
+        self.throttle_time_at =
+            self.throttle_time_at.map(|at| if at < position { at } else { at + added });
+        self
+    }
+
+    /// Appends what another writer has encoded. An empty writer takes its buffer, if that is larger.
+    pub(super) fn append(&mut self, other: Self) {
+        assert!(other.cuts.is_empty(), "no records");
+        self.take_notes(&other);
+        let throttle_time_at = other.throttle_time_at.map(|at| self.bytes.len() + at);
+        self.throttle_time_at = throttle_time_at.or(self.throttle_time_at);
+        if self.bytes.is_empty() && self.bytes.capacity() < other.bytes.len() {
+            self.bytes = other.bytes;
+        } else {
+            self.bytes.extend_from_slice(&other.bytes);
+        }
+    }
+
+    fn take_notes(&mut self, other: &Self) {
+        let room = ERROR_CODES_MAX - self.error_codes.len();
+        self.error_codes.extend(other.error_codes.iter().take(room));
+        self.failed |= other.failed;
+    }
+
+    /// Writes the length into the first four bytes. The writer must hold exactly one frame.
+    pub(super) fn end_frame(&mut self) -> Result<(), EncodeError> {
+        if self.failed {
+            return Err(EncodeError::FieldTooLong);
+        }
+        let length = i32::try_from(self.len() - 4).map_err(|_| EncodeError::FrameTooLong)?;
+        self.bytes[..4].copy_from_slice(&length.to_be_bytes());
+        Ok(())
     }
 
     /// Overwrites the correlation id. The writer must hold exactly one response frame.

@@ -7,6 +7,7 @@ mod crowds;
 mod gate;
 mod journal;
 mod node;
+mod response_memory;
 mod schema_ids;
 mod slow_readers;
 mod stopping;

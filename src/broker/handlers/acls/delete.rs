@@ -4,14 +4,13 @@ use std::collections::BTreeSet;
 
 use super::{AclCodes, UNKNOWN, UNKNOWN_CODE, admit, audit_text};
 use crate::acl::{Acl, AclOperation};
-use crate::calls::arrays::lists_of;
 use crate::controller::{Answer, Command, SecurityAnswer, SecurityCommand};
 use crate::handlers::refusals::refuse;
 use crate::protocol::messages::delete_acls::{
     DeleteAclsFilter, DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsRequest,
     DeleteAclsResponse,
 };
-use crate::protocol::{ApiKey, Array};
+use crate::protocol::{ApiKey, ArrayWriter};
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::types::{CollectTree as _, Requester};
 
@@ -76,21 +75,24 @@ impl Pending for DeleteAcls {
             let api = ApiKey::DeleteAcls.name();
             ctx.audit_change_by(&self.requester, api, || audit_text("deleted", acl));
         }
-        let lists = lists_of(&deleted, |acls| acls.iter().map(matching));
-        let mut lists = lists.iter();
-        let results = Vec::from_iter(self.are_valid.iter().map(|is_valid| {
-            let refusal = refusal.or((!is_valid).then_some(UNKNOWN_CODE));
-            DeleteAclsFilterResult {
+        let mut results = ArrayWriter::of::<DeleteAclsResponse<'_>>(ctx.version);
+        let mut lists = deleted.iter();
+        for is_valid in &self.are_valid {
+            let (refusal, mut acls) =
+                (refusal.or((!is_valid).then_some(UNKNOWN_CODE)), results.inner());
+            if refusal.is_none() {
+                acls.extend(lists.next().expect("one list for each filter").iter().map(matching));
+            }
+            results.push_around(acls, |matching_acls| DeleteAclsFilterResult {
                 error_code: refusal.map_or(0, |it| it.code.code()),
                 error_message: refusal.map(|it| it.message),
-                matching_acls: match refusal {
-                    Some(_) => Array::default(),
-                    None => Array::new(lists.next().expect("one list for each filter")),
-                },
-            }
-        }));
-        let filter_results = Array::new(&results);
-        ctx.write(&DeleteAclsResponse { filter_results, ..Default::default() });
+                matching_acls,
+            });
+        }
+        ctx.write_around(results, |filter_results| DeleteAclsResponse {
+            filter_results,
+            ..Default::default()
+        });
         Step::Responded
     }
 }

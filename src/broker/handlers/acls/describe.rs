@@ -2,8 +2,7 @@
 
 use super::{AclCodes, UNKNOWN, admit};
 use crate::acl::{Acl, AclOperation};
-use crate::calls::arrays::next_array;
-use crate::protocol::Array;
+use crate::protocol::ArrayWriter;
 use crate::protocol::messages::describe_acls::{
     AclDescription, DescribeAclsRequest, DescribeAclsResource, DescribeAclsResponse,
 };
@@ -30,22 +29,29 @@ pub(crate) fn describe(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
         codes.filter([request.resource_name_filter, request.principal_filter, request.host_filter]);
     let all = ctx.image.carried.acls().iter().map(|(_, acl)| acl);
     let found = Vec::from_iter(all.filter(|acl| filter.as_ref().is_some_and(|it| it.matches(acl))));
-    let entries = Vec::from_iter(found.iter().map(|acl| AclDescription {
-        principal: &acl.principal,
-        host: &acl.host,
-        operation: acl.operation.code(),
-        permission_type: acl.effect.code(),
-    }));
     let is_same = |one: &&Acl, other: &&Acl| {
         (one.resource, one.pattern, &one.name) == (other.resource, other.pattern, &other.name)
     };
-    let mut rest = &entries[..];
-    let resources = Vec::from_iter(found.chunk_by(is_same).map(|acls| DescribeAclsResource {
-        resource_type: acls[0].resource.code(),
-        resource_name: &acls[0].name,
-        pattern_type: acls[0].pattern.code(),
-        acls: next_array(&mut rest, acls.len()),
-    }));
-    let resources = Array::new(&resources);
-    ctx.respond(&DescribeAclsResponse { resources, error_message: Some(""), ..Default::default() })
+    let mut resources = ArrayWriter::of::<DescribeAclsResponse<'_>>(ctx.version);
+    for acls in found.chunk_by(is_same) {
+        let mut entries = resources.inner();
+        entries.extend(acls.iter().map(|acl| AclDescription {
+            principal: &acl.principal,
+            host: &acl.host,
+            operation: acl.operation.code(),
+            permission_type: acl.effect.code(),
+        }));
+        resources.push_around(entries, |entries| DescribeAclsResource {
+            resource_type: acls[0].resource.code(),
+            resource_name: &acls[0].name,
+            pattern_type: acls[0].pattern.code(),
+            acls: entries,
+        });
+    }
+    ctx.write_around(resources, |resources| DescribeAclsResponse {
+        resources,
+        error_message: Some(""),
+        ..Default::default()
+    });
+    Handled::Responded
 }

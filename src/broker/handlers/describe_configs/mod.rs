@@ -14,7 +14,6 @@ use super::control::InOffice;
 use super::refusals::Reason;
 use super::screening::settings_denial;
 use crate::acl::AclOperation;
-use crate::calls::arrays::{lists_of, nest};
 use crate::config::{
     BrokerSettings, Described, Kind, Source, Synonym, describe_broker, describe_broker_defaults,
     describe_client_metrics, describe_group, describe_topic,
@@ -25,7 +24,7 @@ use crate::protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
     DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym,
 };
-use crate::protocol::{Array, ErrorCode};
+use crate::protocol::{Array, ArrayWriter, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 use crate::types::{CollectTree as _, NodeId};
 
@@ -71,19 +70,21 @@ fn serve(ctx: &mut Context<'_>, frame: &Frame<'_>, settings: &BrokerSettings) ->
         let denial = settings_denial(ctx, frame, AclOperation::DescribeConfigs, key);
         denials.extend(denial.map(|denial| (key, denial)));
     }
-    known.answer(&request, &denials, |response| ctx.write(response));
+    ctx.write_around(known.results(&request, &denials, ctx.version), response);
     Handled::Responded
 }
 
+fn response<'a>(results: Array<'a, DescribeConfigsResult<'a>>) -> DescribeConfigsResponse<'a> {
+    DescribeConfigsResponse { results, ..Default::default() }
+}
+
 impl Known<'_> {
-    /// Builds the response and passes it to `send`. The response cannot be returned, since it
-    /// borrows local data.
-    fn answer(
+    fn results(
         &self,
         request: &DescribeConfigsRequest<'_>,
         denials: &Denials<'_>,
-        send: impl FnOnce(&DescribeConfigsResponse<'_>),
-    ) {
+        version: i16,
+    ) -> ArrayWriter {
         let mut seen = BTreeSet::new();
         let resources = request.resources.iter();
         let mut resources: Vec<_> = resources
@@ -95,7 +96,7 @@ impl Known<'_> {
         // Kafka lists the denied resources last.
         resources.sort_by_key(|it| denial(it).is_some());
         let mut left = ANSWER_BYTES_MAX;
-        let describe = |resource| {
+        let mut describe = |resource| {
             if let Some((code, message)) = denial(resource) {
                 return Err((code, message.to_owned()));
             }
@@ -107,36 +108,20 @@ impl Known<'_> {
             left = left.saturating_sub(bytes.max(RESOURCE_BYTES_MIN));
             rows
         };
-        let described: Vec<Rows> = resources.iter().map(describe).collect();
-        let synonyms = lists_of(&described, |rows| {
-            let rows = rows.iter().flatten().filter(|_| request.include_synonyms);
-            lists_of(rows, |row| row.synonyms.iter().map(synonym))
-        });
-        let configs = lists_of(described.iter().zip(&synonyms), |(rows, synonyms)| {
-            rows.iter().flatten().enumerate().map(move |(index, row)| {
-                DescribeConfigsResourceResult {
-                    name: &row.name,
-                    value: row.value.as_deref(),
-                    read_only: row.read_only,
-                    config_source: source_number(row.source),
-                    is_sensitive: row.sensitive,
-                    config_type: row.kind.map_or(0, kind_number),
-                    synonyms: synonyms.get(index).map_or(Array::EMPTY, |list| Array::new(list)),
-                    documentation: documentation(row, request),
-                }
-            })
-        });
-        let results = nest(resources.iter().zip(&described), &configs, |(it, rows), configs| {
+        let mut results = ArrayWriter::of::<DescribeConfigsResponse<'_>>(version);
+        for resource in &resources {
+            let (rows, mut configs) = (describe(resource), results.inner());
+            rows.iter().flatten().for_each(|row| push_row(&mut configs, row, request));
             let error = rows.as_ref().err();
-            DescribeConfigsResult {
+            results.push_around(configs, |configs| DescribeConfigsResult {
                 error_code: error.map_or(0, |(code, _)| code.code()),
                 error_message: Some(error.map_or("", |(_, message)| message)),
-                resource_type: it.resource_type,
-                resource_name: it.resource_name,
+                resource_type: resource.resource_type,
+                resource_name: resource.resource_name,
                 configs,
-            }
-        });
-        send(&DescribeConfigsResponse { results: Array::new(&results), ..Default::default() });
+            });
+        }
+        results
     }
 
     fn describe(&self, resource: &DescribeConfigsResource<'_>) -> Rows {
@@ -189,6 +174,21 @@ impl Known<'_> {
             Err(_) => Err(invalid(format!("a broker's id is a whole number, not {name:?}"))),
         }
     }
+}
+
+fn push_row(configs: &mut ArrayWriter, row: &Described, request: &DescribeConfigsRequest<'_>) {
+    let synonyms = row.synonyms.iter().filter(|_| request.include_synonyms);
+    let synonyms = Vec::from_iter(synonyms.map(synonym));
+    configs.push(&DescribeConfigsResourceResult {
+        name: &row.name,
+        value: row.value.as_deref(),
+        read_only: row.read_only,
+        config_source: source_number(row.source),
+        is_sensitive: row.sensitive,
+        config_type: row.kind.map_or(0, kind_number),
+        synonyms: Array::new(&synonyms),
+        documentation: documentation(row, request),
+    });
 }
 
 /// Approximate encoded size of a row.
@@ -326,16 +326,25 @@ mod tests {
             include_synonyms: true,
             include_documentation: version >= 3,
         };
-        let mut writer = Writer::default();
-        known.answer(&request, &Denials::new(), |response| {
-            write_response(&mut writer, 7, version, response).unwrap();
+        answer(&known, &request, version, |response| {
+            assert_eq!(response.results.len(), 1);
+            check(&response.results.iter().next().unwrap());
         });
+    }
+
+    /// Passes the response to `check` as a client of `version` sees it.
+    fn answer(
+        known: &Known<'_>,
+        request: &DescribeConfigsRequest<'_>,
+        version: i16,
+        check: impl FnOnce(&DescribeConfigsResponse<'_>),
+    ) {
+        let (results, mut writer) =
+            (known.results(request, &Denials::new(), version), Writer::new());
+        results.write_response(&mut writer, 7, response).unwrap();
         let flexible = DescribeConfigsResponse::FLEXIBLE_FROM.is_some_and(|first| version >= first);
         let header_bytes = if flexible { 9 } else { 8 };
-        let body = &writer.bytes()[header_bytes..];
-        let response = DescribeConfigsResponse::decode(body, version).unwrap();
-        assert_eq!(response.results.len(), 1);
-        check(&response.results.iter().next().unwrap());
+        check(&DescribeConfigsResponse::decode(&writer.bytes()[header_bytes..], version).unwrap());
     }
 
     fn error(kind: i8, name: &str) -> i16 {
@@ -458,7 +467,7 @@ mod tests {
         let resources = vec![resource(4, "1"); 1000];
         let resources = Array::new(&resources);
         let request = DescribeConfigsRequest { resources, ..Default::default() };
-        known.answer(&request, &Denials::new(), |response| assert_eq!(response.results.len(), 1));
+        answer(&known, &request, 4, |response| assert_eq!(response.results.len(), 1));
     }
 
     #[test]
@@ -474,7 +483,7 @@ mod tests {
             include_synonyms: true,
             include_documentation: true,
         };
-        known.answer(&request, &Denials::new(), |response| {
+        answer(&known, &request, 4, |response| {
             assert_eq!(response.results.len(), names.len());
             let first = response.results.iter().next().unwrap();
             let last = response.results.iter().last().unwrap();
@@ -497,7 +506,7 @@ mod tests {
             include_synonyms: false,
             include_documentation: false,
         };
-        known.answer(&request, &Denials::new(), |response| {
+        answer(&known, &request, 4, |response| {
             let results: Vec<_> = response.results.iter().collect();
             let codes: Vec<_> = results.iter().map(|result| result.error_code).collect();
             assert_eq!(codes, [0, 3, 0]);

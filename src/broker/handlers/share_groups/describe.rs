@@ -1,8 +1,8 @@
 //! ShareGroupDescribe: describes share groups and their members' assignments.
 
-use crate::calls::arrays::{lists_of, nest};
 use crate::coordinator::group::{DescribedShareGroup, GroupError, Refused, Request, Response};
 use crate::handlers::group_description::{DescribeApi, GroupResults, describe, described_group};
+use crate::protocol::ArrayWriter;
 use crate::protocol::messages::share_group_describe::{
     Assignment, DescribedGroup, Member, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
     TopicPartitions,
@@ -40,31 +40,34 @@ impl DescribeApi for ShareGroupDescribe {
     }
 
     fn write(&self, ctx: &mut Context<'_>, groups: GroupResults<(Self::Group, i32)>) {
-        let members = groups.iter().map(|(_, group)| group.iter().flat_map(|(it, _)| &it.members));
-        let lists = lists_of(members, |members| {
-            members.map(|it| {
-                let assigned = Vec::from_iter(it.assigned.iter().map(|topic| TopicPartitions {
-                    topic_id: topic.id,
-                    topic_name: &topic.name,
-                    partitions: (&topic.partitions).into(),
-                }));
-                (it, Vec::from_iter(it.topics.iter().map(String::as_str)), assigned)
-            })
+        let mut described = ArrayWriter::of::<ShareGroupDescribeResponse<'_>>(ctx.version);
+        for result in &groups {
+            let mut members = described.inner();
+            for member in result.1.iter().flat_map(|(group, _)| &group.members) {
+                let topics = Vec::from_iter(member.topics.iter().map(String::as_str));
+                let assigned =
+                    Vec::from_iter(member.assigned.iter().map(|topic| TopicPartitions {
+                        topic_id: topic.id,
+                        topic_name: &topic.name,
+                        partitions: (&topic.partitions).into(),
+                    }));
+                members.push(&Member {
+                    member_id: &member.member_id,
+                    rack_id: member.rack_id.as_deref(),
+                    member_epoch: member.epoch,
+                    client_id: &member.client_id,
+                    client_host: &member.client_host,
+                    subscribed_topic_names: (&topics).into(),
+                    assignment: Assignment { topic_partitions: (&assigned).into() },
+                });
+            }
+            described.push_around(members, |members| {
+                described_group!(result, members, |group| assignor_name = ASSIGNOR)
+            });
+        }
+        ctx.write_around(described, |groups| ShareGroupDescribeResponse {
+            groups,
+            ..Default::default()
         });
-        let members = lists_of(&lists, |it| {
-            it.iter().map(|(member, topics, assigned)| Member {
-                member_id: &member.member_id,
-                rack_id: member.rack_id.as_deref(),
-                member_epoch: member.epoch,
-                client_id: &member.client_id,
-                client_host: &member.client_host,
-                subscribed_topic_names: topics.into(),
-                assignment: Assignment { topic_partitions: assigned.into() },
-            })
-        });
-        let groups = nest(&groups, &members, |it, members| {
-            described_group!(it, members, |group| assignor_name = ASSIGNOR)
-        });
-        ctx.write(&ShareGroupDescribeResponse { groups: (&groups).into(), ..Default::default() });
     }
 }

@@ -236,7 +236,7 @@ impl ControllerListener<'_> {
         if envelope.is_some() {
             self.metrics.failed(self.context.state.responder.error_codes());
         }
-        let frame = self.context.state.responder.bytes().to_vec();
+        let frame = self.context.state.responder.take_bytes();
         let deferred = self.connections.defer(self.connection, request.asked.api, frame.len());
         Ok((NodeRequest { deferred, envelope }, frame))
     }

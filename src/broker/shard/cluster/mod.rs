@@ -118,7 +118,7 @@ impl Shard {
                     let frame = open.session.frame(deferred.connection, &asked, body);
                     match respond(&mut context!(self, now, 0, asked), &frame) {
                         Handled::Responded => {
-                            let response = self.request_state.responder.bytes().to_vec();
+                            let response = self.request_state.responder.take_bytes();
                             self.respond_deferred(now, deferred, response)
                         }
                         _ => self.close(now, deferred.connection),
