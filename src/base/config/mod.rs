@@ -33,11 +33,11 @@ pub use broker::{
     Assignor, AuditSettings, AuthorizerSettings, BALANCING, BalancingMeasure, BalancingSettings,
     BrokerSettings, BucketLocation, ClassicGroups, CloudApi, CloudSettings, ClusterSettings,
     CompactionSettings, ConsoleSettings, ConsumerGroups, DeadLetterTopics, DiskShortage,
-    DriverSetting, ListenerSecurity, LogFormat, Machine, NetworkSettings, OffsetSettings,
-    OperationSettings, Outgoing, QuotaSettings, RUNS_STANDALONE, ReplicationSettings, Resolved,
-    SecuritySettings, ShareCoordinatorSettings, ShareGroups, Sources, StorageSettings,
-    StreamsGroups, TIERING_SYSTEM, ThreadSettings, TieringSettings, TokenSettings, TopicCreation,
-    TransactionSettings, UnreadSetting, Validation, parse_cpus,
+    DriverSetting, ListenerSecurity, LogFormat, Machine, MemoryNeed, NetworkSettings,
+    OffsetSettings, OperationSettings, Outgoing, QuotaSettings, RUNS_STANDALONE,
+    ReplicationSettings, Resolved, SecuritySettings, ShareCoordinatorSettings, ShareGroups,
+    Sources, StorageSettings, StreamsGroups, TIERING_SYSTEM, ThreadSettings, TieringSettings,
+    TokenSettings, TopicCreation, TransactionSettings, UnreadSetting, Validation, parse_cpus,
 };
 pub use client_metrics::ClientMetricsSettings;
 pub use definition::{Allowed, Definition, Effect, Inherited, Kind, Update};

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::Finding;
+use crate::cli::serve::memory::{self, MemoryLack};
 use crate::cli::serve::{self, ServeArgs, ServeError, Start};
 use crate::cli::{CliError, units};
 use crate::config::ThreadSettings;
@@ -44,6 +45,7 @@ pub(crate) struct NodeNeeds {
     pub(super) log_directory_count: usize,
     pub(super) cores: u16,
     memory_bytes: u64,
+    memory_lack: Option<MemoryLack>,
     threads: ThreadSettings,
     pub(crate) sockets: Vec<SocketNeed>,
 }
@@ -104,6 +106,7 @@ impl NodeSettingsArgs {
             cores: start.cores,
             threads: settings.threads.clone(),
             memory_bytes: settings.storage.memory_bytes as u64,
+            memory_lack: memory::lack(&start),
             sockets: sockets.collect(),
         })
     }
@@ -130,7 +133,7 @@ impl NodeSettingsArgs {
 impl NodeNeeds {
     /// Compares the cores and memory of the settings with those that this process may use.
     pub(super) fn finding(&self) -> Finding {
-        let (processors, memory) = (serve::cores(), serve::memory_bytes());
+        let processors = serve::cores();
         let cores = units::count(self.cores.into(), "core");
         let found = format!("{cores}, memory.bytes of {}", units::bytes(self.memory_bytes));
         if let Err(problem) = ThreadPlacement::check(&self.threads) {
@@ -140,9 +143,8 @@ impl NodeNeeds {
         {
             let found = format!("io.driver cannot be used: {}", Refusal::of(&error).cause);
             Finding::bad("settings", found, "set io.driver=auto")
-        } else if self.memory_bytes > memory {
-            let found = format!("{found}, but the machine has {}", units::bytes(memory));
-            Finding::slow("settings", found, "lower memory.bytes, or the kernel may kill the node")
+        } else if let Some(MemoryLack { problem, cure }) = &self.memory_lack {
+            Finding::bad("settings", problem.clone(), cure.clone())
         } else if self.cores > processors && self.threads.shard_cpus.is_empty() {
             let found = format!("{found}, but this process may use {processors} processors");
             Finding::slow("settings", found, format!("set cores={processors} or less"))

@@ -9,6 +9,7 @@ mod listeners;
 mod logs;
 mod lower_settings;
 mod machine;
+pub(super) mod memory;
 mod options;
 mod payloads;
 pub(super) mod rehearsal;
@@ -33,6 +34,7 @@ pub use self::failure::ServeError;
 use self::greeting::{HttpPorts, MachineUse, Voice};
 use self::listeners::OpenListeners;
 pub(super) use self::machine::{cores, memory_bytes, raise_descriptor_limit};
+use self::memory::MemoryLack;
 pub(super) use self::options::PORT_STEP;
 use self::signals::Signals;
 pub(super) use self::start::Start;
@@ -166,7 +168,10 @@ fn serve(
         voice.notice(&finding.to_notice());
     }
     let is_slow = findings.iter().any(|finding| finding.grade == Grade::Slow);
-    let fewer_cores = room::fit_cores(&mut start);
+    if let Some(MemoryLack { problem, cure }) = memory::lack(&start) {
+        return Err(ServeError::Request(format!("not started: {problem}: {cure}")));
+    }
+    let fewer_cores = [memory::fit_cores(&mut start), room::fit_cores(&mut start)];
     let placement = ThreadPlacement::begin(start.cores.into(), &start.settings.threads)
         .map_err(ServeError::Request)?;
     placement.warning.iter().for_each(|warning| voice.notice(warning));
@@ -177,8 +182,8 @@ fn serve(
     };
     let (claim, open) = claim(&mut start, voice)?;
     open.warnings.iter().for_each(|warning| voice.notice(warning));
-    if let Some(notice) = fewer_cores {
-        voice.notice(&notice);
+    for notice in fewer_cores.iter().flatten() {
+        voice.notice(notice);
         room::free_unused_reserves(&start);
     }
     let directories = takeover::prepare(&mut start, voice)?;

@@ -7,7 +7,7 @@ use std::sync::{Arc, RwLock};
 use std::thread;
 
 use super::start::Start;
-use super::{ServeArgs, data, listeners, machine, schema_registry, shards};
+use super::{ServeArgs, data, listeners, machine, memory, schema_registry, shards};
 use crate::cli::migrate::{fixed_values, ownership};
 use crate::cli::units;
 use crate::config::{BrokerSettings, Properties};
@@ -85,6 +85,9 @@ pub(super) fn rehearse(
         found.obstacles.push(Obstacle::new(ObstacleKind::Machine, cause, remedy));
     }
     found.obstacles.extend(low_file_size_limit(settings));
+    if let Some(lack) = memory::lack(start) {
+        found.obstacles.push(Obstacle::new(ObstacleKind::Machine, lack.problem, lack.cure));
+    }
     if let Some(directories) = directories {
         found.obstacles.extend(ownership::unwritable(directories));
         found.obstacles.extend(lack_of_space(start));

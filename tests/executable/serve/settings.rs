@@ -231,3 +231,9 @@ fn the_brokers_limit_of_a_decompressed_record_holds_unless_the_topic_has_its_own
         assert_eq!(errors.contains("max.decompressed.message.bytes"), !fits, "{errors}");
     }
 }
+
+#[test]
+fn a_start_names_the_memory_that_it_lacks() {
+    let errors = refused(&Folder::temporary(), &["--set", "memory.bytes=1048576GiB"]);
+    assert!(errors.contains("give it 1073741856 MiB or more, or lower memory.bytes"), "{errors}");
+}

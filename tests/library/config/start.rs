@@ -371,6 +371,24 @@ fn alterations_win_over_everything_and_hide_synonyms() {
 }
 
 #[test]
+fn a_small_machine_has_memory_for_fewer_cores_or_for_none() {
+    let cores = |machine_mib: u64, overrides: &[&str]| {
+        let machine = millstream::config::Machine { memory_bytes: machine_mib << 20, cores: 64 };
+        let sources = Sources { file: None, overrides, machine, strict: true };
+        let settings = BrokerSettings::resolve(&sources).unwrap().settings;
+        let need = millstream::config::MemoryNeed::of(&settings);
+        let cores = need.cores_within(machine.memory_bytes);
+        assert!(need.bytes(cores + 1) > machine.memory_bytes);
+        cores
+    };
+    let machines = [64, 127, 128, 200, 256, 512, 1024, 2048];
+    assert_eq!(machines.map(|mib| cores(mib, &[])), [0, 0, 1, 5, 9, 19, 39, 79]);
+    assert_eq!(cores(1024, &["log.dirs=a,b,c"]), 22);
+    assert_eq!(cores(1024, &["memory.bytes=1040187392"]), 1);
+    assert_eq!(cores(1024, &["memory.bytes=1073741824"]), 0);
+}
+
+#[test]
 fn memory_is_a_quarter_of_the_machine_within_bounds() {
     let with = |machine_bytes: u64, overrides: &[&str]| {
         let machine = millstream::config::Machine { memory_bytes: machine_bytes, cores: 2 };
@@ -383,6 +401,7 @@ fn memory_is_a_quarter_of_the_machine_within_bounds() {
     assert_eq!(with(64 << 30, &["cores=1"]), 1 << 30, "for each core that is used");
     assert_eq!(with(64 << 30, &["cores=8"]), 8 << 30);
     assert_eq!(with(64 << 30, &["cores=0"]), 2 << 30);
-    assert_eq!(memory(512 << 20), 256 << 20);
+    assert_eq!(memory(512 << 20), 128 << 20);
+    assert_eq!(memory(200 << 20), 64 << 20);
     assert_eq!(given(&["memory.bytes=100000000"]).unwrap().storage.memory_bytes, 100_000_000);
 }

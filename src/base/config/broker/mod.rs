@@ -8,6 +8,7 @@ mod cluster;
 mod coordination;
 mod directories;
 mod following;
+mod memory;
 mod network;
 mod operation;
 mod quotas;
@@ -29,6 +30,7 @@ pub use self::cluster::{ClusterSettings, RUNS_STANDALONE};
 pub use self::coordination::{
     Assignor, ClassicGroups, ConsumerGroups, OffsetSettings, StreamsGroups, TransactionSettings,
 };
+pub use self::memory::MemoryNeed;
 pub use self::network::NetworkSettings;
 pub use self::operation::{ConsoleSettings, LogFormat, OperationSettings};
 pub use self::quotas::QuotaSettings;

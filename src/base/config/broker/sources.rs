@@ -15,8 +15,9 @@ use crate::config::reader::{self, Reader};
 use crate::config::secrecy::{self, shown_argument, shown_name};
 use crate::config::typing;
 
-/// Lower bound of the default `memory.bytes`, which is a quarter of the machine's memory.
-const MEMORY_BYTES_MIN: u64 = 256 << 20;
+/// Lower bound of the default `memory.bytes`, which is a quarter of the machine's memory. It is the
+/// setting's smallest value: a machine that has no room for it cannot run a broker.
+const MEMORY_BYTES_MIN: u64 = 64 << 20;
 /// Upper bound of the default `memory.bytes`, per core. More memory has a cost: the page faults on
 /// its first use take longer than writing the records into it (`docs/decisions.md`). The larger
 /// cache would only help consumers that lag far behind.

@@ -157,7 +157,7 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
          consumers and followers catch up faster, and acknowledgements take longer meanwhile."),
     row("memory.bytes", Long, None, from(64 << 20), ReadOnly, Effective,
         "The memory for recent records and requests in flight; if unset, a quarter of the \
-         machine's memory, at least 256 MiB and at most 1 GiB per core."),
+         machine's memory, at least 64 MiB and at most 1 GiB per core."),
     row("wal.bytes.max", Long, Some("1073741824"), from(16 << 20), ReadOnly, Effective,
         "The total disk space for the write-ahead logs of all cores, plus 24 KiB for each \
          partition that is written to, and at least 16 MiB for each core and disk; if unset, it \
