@@ -12,6 +12,7 @@ mod entry;
 mod files;
 mod lane;
 mod replay;
+mod room;
 mod token;
 
 use std::collections::VecDeque;
@@ -31,6 +32,7 @@ pub use self::entry::{EntryKind, EntryMeta};
 pub use self::files::{Logged, Urgency};
 pub use self::lane::{LANES_DIRECTORY, LaneClaim};
 pub use self::replay::{Replay, ReplayError, Replayed, ReplayedEntry};
+pub use self::room::RoomWatch;
 
 /// Suffix of the directory of an unfinished write-ahead log.
 pub const UNFINISHED_SUFFIX: &str = ".tmp";
@@ -50,7 +52,8 @@ const LARGE_COMMIT_BYTES: usize = 128 << 10;
 pub struct WalLimits {
     /// Size limit for all files together. The shard's share of previous runs' logs counts too,
     /// until those logs are no longer needed. The limit is raised by 24 KiB for each partition that
-    /// is written to, and is exceeded if a commit needs larger files.
+    /// is written to, and is exceeded if a commit needs larger files, or no file can be freed
+    /// without another.
     pub bytes_max: u64,
     /// Size of the first three files. They are small so that startup is fast; later files are
     /// larger so that a busy broker has few of them.
@@ -109,6 +112,8 @@ pub struct Wal {
     /// The commit size that files must be able to hold: the usual maximum, or the largest commit
     /// that found no room.
     wanted_bytes: u64,
+    /// The largest commit that found no room even in the reserve, since the log last grew for one.
+    urgent_bytes: u64,
     /// Set while the WAL's directory cannot be created because the device is full.
     lacks_directory: bool,
     commits: u64,
@@ -135,6 +140,7 @@ impl Wal {
             next_lsn: Lsn::new(1),
             durable_lsn: Lsn::new(0),
             wanted_bytes: limits.commit_bytes_max as u64,
+            urgent_bytes: 0,
             lacks_directory: false,
             commits: 0,
             device_bytes: 0,
@@ -302,6 +308,9 @@ impl Wal {
         let room = self.files.has_place(commit, urgency);
         if !room {
             self.wanted_bytes = self.wanted_bytes.max(commit);
+            if urgency == Urgency::MakesRoom {
+                self.urgent_bytes = self.urgent_bytes.max(commit);
+            }
         }
         room
     }
@@ -324,9 +333,21 @@ impl Wal {
     }
 
     /// Makes a file beyond the size limit if even the reserve is full. Returns whether that is so,
-    /// and a file is being made.
+    /// and a file is being made. A client's large batch is no reason: it waits for a recycled file,
+    /// so that clients cannot make the log grow without bound.
     pub fn grow_if_exhausted(&mut self, queue: &mut DiskQueue<'_>) -> bool {
-        self.files.grow_if_exhausted(self.wanted_bytes.max(self.commit_bytes(0)), queue)
+        let bytes = core::mem::take(&mut self.urgent_bytes).max(self.commit_bytes(0));
+        self.files.grow_if_exhausted(bytes, queue)
+    }
+
+    /// Whether the log has made files beyond its size limit that it has not given back.
+    pub fn has_extra_files(&self) -> bool {
+        self.files.extra_files > 0
+    }
+
+    /// Whether not even the reserve has room for a commit, and the device has none for a file.
+    pub fn is_exhausted(&self) -> bool {
+        self.is_starved() && !self.files.has_place(self.commit_bytes(0), Urgency::MakesRoom)
     }
 
     /// Whether the queue of staged commits is full. A client's append that does not fit in the last
@@ -576,6 +597,7 @@ impl Wal {
     }
 
     /// Sets the disk bytes available for new files, and retries creating any that did not fit.
+    /// Gives an extra file back.
     pub fn retry_files(&mut self, spare: u64, queue: &mut DiskQueue<'_>) {
         self.files.set_spare(spare);
         if core::mem::take(&mut self.lacks_directory) {
@@ -583,6 +605,7 @@ impl Wal {
         } else if self.files.is_starved() || self.files.is_postponed {
             self.files.prepare(self.wanted_bytes, queue);
         }
+        self.files.give_back(self.wanted_bytes, queue);
     }
 }
 

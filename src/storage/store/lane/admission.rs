@@ -14,6 +14,7 @@ use crate::store::output::Outputs;
 use crate::store::table::{PartitionTable, StoredPartition};
 use crate::store::{AppendError, Owner, Reply, StoreConfig, StoreEvent};
 use crate::types::{Instant, Now, Timestamp, TopicPartition};
+use crate::wal::RoomWatch;
 
 /// The reason why appends wait, ordered by the effort needed to resolve it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -55,6 +56,7 @@ pub(crate) struct Admission {
     lack: Option<Lack>,
     /// Bytes needed by the largest waiting append.
     wanted_bytes: usize,
+    pub(super) room: RoomWatch,
 }
 
 impl Admission {
@@ -239,11 +241,12 @@ impl Committer {
         bytes
     }
 
-    /// Whether `bytes` would wait for room in a write-ahead log that itself waits for disk space.
+    /// Whether `bytes` would wait for room in a write-ahead log that cannot make any.
     pub(crate) fn refuses_bytes(&mut self, lane: LaneIndex, bytes: usize) -> bool {
         self.claim_lacks_space(lane)
             || self.lanes[lane].lacks_space()
-            || (self.checkpoints_are_in_vain(lane)
+            || ((self.checkpoints_are_in_vain(lane)
+                || self.lanes[lane].admission.room.is_blocked())
                 && self.lanes[lane].lacks(with_carried(bytes)) == Some(Lack::Checkpoint))
     }
 

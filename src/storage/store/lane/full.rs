@@ -81,6 +81,8 @@ impl Committer {
     pub(crate) fn space_seen(&mut self, directory: usize) {
         if let Some(lane) = self.lanes.iter_mut().find(|lane| lane.directory() == directory) {
             lane.space_seen();
+            // Refused appends ask for no checkpoint, and only one can end the refusals.
+            lane.checkpointer.is_wanted |= lane.admission.room.is_blocked();
         }
     }
 

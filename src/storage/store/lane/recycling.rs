@@ -4,12 +4,14 @@
 //! of another shard, or of another directory. While a partition needs it, its lane frees no file.
 
 use super::full::marker_reserve;
-use super::{Committer, LaneIndex};
+use super::{Committer, Lack, LaneIndex};
+use crate::io::BLOCK_BYTES;
 use crate::planted::{Bug, planted};
 use crate::store::StoreEvent;
 use crate::store::directories::Directories;
 use crate::store::output::Outputs;
 use crate::store::table::{PartitionTable, StoredPartition};
+use crate::types::Instant;
 use crate::wal::LaneClaim;
 
 impl Committer {
@@ -135,6 +137,21 @@ impl Committer {
             && self.lanes[index].grow_if_exhausted(&mut index.queue(out));
         if (another_helps || grows) && waits {
             self.want_checkpoint(index, out);
+        }
+        self.watch_room(index, out);
+    }
+
+    /// Begins or ends the refusal of appends that would wait for this log in vain.
+    fn watch_room(&mut self, index: LaneIndex, out: &mut Outputs) {
+        let lane = &mut self.lanes[index];
+        // The checkpoint has just ended.
+        let now = lane.checkpointer.ran_until(Instant::new(0));
+        let has_room = lane.lacks(BLOCK_BYTES) != Some(Lack::Checkpoint);
+        let mut room = std::mem::take(&mut lane.admission.room);
+        room.checkpointed(lane.wal(), has_room, now, |event| out.log(event));
+        lane.admission.room = room;
+        if lane.admission.room.is_blocked() {
+            self.release_appends();
         }
     }
 }

@@ -6,6 +6,7 @@ mod gauge;
 mod lanes;
 mod machines;
 mod moves;
+mod overflow;
 mod overload;
 mod pacing;
 mod reservations;
