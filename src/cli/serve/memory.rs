@@ -38,9 +38,9 @@ pub(super) fn fit_cores(start: &mut Start) -> Option<String> {
         start.cores = cores;
         format!(
             "running on {cores} of {wanted} cores, because {} of memory are too little for more: \
-             give the broker {}, or set cores={cores}",
+             each core needs {}; give the broker more memory, or set cores={cores}",
             units::bytes(limit),
-            mebibytes(need.bytes(wanted)),
+            mebibytes(need.bytes(1) - need.bytes(0)),
         )
     })
 }
