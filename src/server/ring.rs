@@ -585,6 +585,16 @@ pub(super) fn error_from(errno: i32) -> DiskError {
     }
 }
 
+/// The `errno` of a failure to open a file.
+pub(super) fn errno_of(error: DiskError) -> i32 {
+    match error {
+        DiskError::NotFound => libc::ENOENT,
+        DiskError::Permission => libc::EACCES,
+        DiskError::Other(errno) => errno,
+        _ => libc::EIO,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -10,12 +10,12 @@ use std::{io, thread};
 use super::blocking::allocate;
 use super::cached_pages::counting_device_reads;
 use super::connect::{ConnectFailure, OpenedSocket, Securing, connect, look_up};
-use super::descriptors::{FilePool, FileUse};
+use super::descriptors::{FilePool, FileUse, ReopenableFile};
 use super::devices::DevicePaths;
 use super::file::{Closer, RuntimeFile, run_closer};
 use super::processors::join_workers;
 use super::pump::{LoginDone, LoginPool, LoginWork};
-use super::ring::RingOp;
+use super::ring::{RingOp, errno_of};
 use super::security::Security;
 use super::shared_sync::{serve_calls, sync_file_system};
 use super::slots::Slots;
@@ -64,6 +64,8 @@ pub(super) enum Done {
     /// The file of a [`Work::Warm`] cannot be reopened.
     FileLost {
         connection: u64,
+        /// The file, the position and the `errno`, unless the broker has removed the file itself.
+        failure: Option<(FileHandle, u64, i32)>,
     },
     /// A request for the driver, with its file's descriptor borrowed.
     Reopened(DiskRequest),
@@ -249,9 +251,14 @@ fn serve(orders: &Mutex<Receiver<Order>>, files: &FilePool) {
                 Done::ForShard(Input::Tried { connection, problem: security.try_change(&trial) })
             }
             Work::Warm { connection, file, position, len } => {
-                let Ok(borrowed) = files.borrow(&file, FileUse::Read) else {
-                    bell.ring(Done::FileLost { connection });
-                    continue;
+                let borrowed = match files.borrow(&file, FileUse::Read) {
+                    Ok(borrowed) => borrowed,
+                    Err(error) => {
+                        let is_failure = !ReopenableFile::is_removed(&file);
+                        let failure = is_failure.then_some((file, position, errno_of(error)));
+                        bell.ring(Done::FileLost { connection, failure });
+                        continue;
+                    }
                 };
                 let (pages, source) = (RuntimeFile::cached(&borrowed), RuntimeFile::of(&borrowed));
                 let device_bytes = counting_device_reads(|| pages.bring(source, position, len)).1;

@@ -11,7 +11,8 @@ use crate::cli::names::TopicArg;
 use crate::cli::output::print_rows;
 use crate::cli::{CliError, ReportArgs, timestamp};
 use crate::client::admin::delete_records;
-use crate::client::{Cluster, OffsetAt, TopicInfo, header_at, offsets};
+use crate::client::{ClientError, Cluster, OffsetAt, TopicInfo, header_at, offsets};
+use crate::protocol::ErrorCode;
 use crate::record::BatchTime;
 use crate::types::Offset;
 
@@ -102,8 +103,15 @@ fn check_ages(
     places: &BTreeMap<i32, Offset>,
 ) -> Result<(), CliError> {
     for (index, place) in places {
-        let last = header_at(cluster, topic, *index, place.plus(-1))?;
-        if last.is_ok_and(|header| header.time() == BatchTime::Missing) {
+        // A batch that is still on its way from the bucket gives an empty response.
+        let last = cluster.patience().retry(|| {
+            header_at(cluster, topic, *index, place.plus(-1))?.map_err(|_| ClientError::Refused {
+                what: format!("could not read {}-{index}", topic.name),
+                code: Some(ErrorCode::OffsetNotAvailable),
+                detail: "the last batch to delete has not arrived".to_owned(),
+            })
+        })?;
+        if last.time() == BatchTime::Missing {
             bail!(
                 "nothing was deleted: the records before offset {place} of {} partition {index} \
                  have no timestamp, so their age is not known; name an offset with --before and \

@@ -64,8 +64,7 @@ impl FileClass {
 /// kernel, and never by a request that is still queued for a worker.
 ///
 /// A closed file is reopened by its path, so every rename and removal passes through here. A file
-/// that is both closed and removed is lost to those who still hold it: they get
-/// [`DiskError::NotFound`].
+/// that is both closed and removed gives its remaining holders [`DiskError::NotFound`].
 #[derive(Debug)]
 pub(crate) struct FilePool {
     max: usize,
@@ -76,8 +75,8 @@ pub(crate) struct FilePool {
     /// stay until it does.
     queues: Mutex<[VecDeque<Weak<PooledFile>>; 3]>,
     paths: Mutex<FilePaths>,
-    /// Renames share this lock until `paths` is up to date. Whoever has it alone knows that no
-    /// path is stale.
+    /// Renames and removals share this lock until `paths` is up to date. A thread that has it alone
+    /// knows that no path is stale.
     renaming: RwLock<()>,
 }
 
@@ -100,11 +99,12 @@ impl FilePool {
                 lock(&self.paths).renamed(Path::new(&**from), Path::new(&**to));
                 Ok(done)
             }
-            DiskOp::Remove { path } | DiskOp::RemoveDirectory { path } => {
-                let done = self.patiently(|| perform(op, &self.closer))?;
+            DiskOp::Remove { path } | DiskOp::RemoveDirectory { path } => self.patiently(|| {
+                let _shared = self.renaming.read().expect("no thread panics with it");
+                let done = perform(op, &self.closer)?;
                 lock(&self.paths).removed(Path::new(&**path));
                 Ok(done)
-            }
+            }),
             _ => self.patiently(|| perform(op, &self.closer)),
         }
     }
@@ -147,13 +147,15 @@ impl FilePool {
         let Some(ReopenableFile(file)) = handle.downcast() else { return Ok(handle.clone()) };
         let mut state = file.state();
         if let Some(error) = state.failed_sync.filter(|_| usage == FileUse::Sync) {
+            // A caller that hears of a full disk writes its bytes again, and needs a real sync then.
+            state.failed_sync.take_if(|error| *error == DiskError::Full);
             return Err(error);
         }
         if state.open.is_none() {
             let permit = self.wait_for_permit(file.class);
             let opened = self.patiently(|| {
                 reopen(file).or_else(|_| {
-                    // A rename may have been under way.
+                    // A rename or removal may not have reached `paths` yet.
                     let _alone = self.renaming.write().expect("no thread panics with it");
                     reopen(file)
                 })

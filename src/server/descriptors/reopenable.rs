@@ -124,6 +124,11 @@ impl ReopenableFile {
         file.state.try_lock().ok()?.lend(usage, file.mode)
     }
 
+    /// Whether the broker itself has removed or replaced the file.
+    pub(crate) fn is_removed(handle: &FileHandle) -> bool {
+        handle.downcast().is_some_and(|Self(file)| file.current_path().is_none())
+    }
+
     pub(crate) fn device(&self) -> usize {
         self.0.device
     }

@@ -4,7 +4,7 @@
 use super::Pump;
 use crate::blocking::for_ring;
 use crate::descriptors::{FileUse, ReopenableFile};
-use crate::io::{DiskOp, DiskRequest};
+use crate::io::{DiskOp, DiskRequest, FileHandle};
 use crate::shard::Input;
 use crate::types::{ConnectionId, Now};
 use crate::workers::Work;
@@ -42,7 +42,15 @@ impl Pump {
 
     /// Ends a connection whose response refers to a file that cannot be reopened, usually because
     /// the segment was deleted. The response's length is sent already. The client fetches again.
-    pub(super) fn abandon_response(&mut self, now: Now, token: u64) {
+    pub(super) fn abandon_response(
+        &mut self,
+        now: Now,
+        token: u64,
+        failure: Option<(FileHandle, u64, i32)>,
+    ) {
+        if let Some((file, position, errno)) = failure {
+            self.unreadable(now, &file, position, errno);
+        }
         if self.sockets.contains_key(&token) {
             self.core.shard.handle(now, Input::Closed(ConnectionId::new(token)));
             self.close(token);

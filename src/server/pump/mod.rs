@@ -461,7 +461,9 @@ impl Pump {
             Done::Warm { connection, device_bytes, borrowed: _borrowed } => {
                 return self.warmed(now, connection, device_bytes);
             }
-            Done::FileLost { connection } => return self.abandon_response(now, connection),
+            Done::FileLost { connection, failure } => {
+                return self.abandon_response(now, connection, failure);
+            }
             Done::Reopened(request) => return self.start_on_open_file(now, request),
             Done::Connected { connection: token, result } => {
                 let connection = ConnectionId::new(token);

@@ -345,7 +345,7 @@ impl Pump {
 
     /// Records a read error during a send. The caller must close the connection, because the
     /// response's length has already been sent. The client's next fetch then gets an error.
-    fn unreadable(&mut self, now: Now, file: &FileHandle, position: u64, errno: i32) {
+    pub(super) fn unreadable(&mut self, now: Now, file: &FileHandle, position: u64, errno: i32) {
         RuntimeFile::failed(file, position, errno);
         self.read_failures += 1;
         let directory = RuntimeFile::path(file).display().to_string();

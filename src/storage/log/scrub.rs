@@ -206,7 +206,13 @@ impl LogScrub {
         result: DiskResult,
     ) -> Result<bool, DiskError> {
         let has_written = matches!(self.stage, ScrubStage::Writing(..)) && self.file.is_some();
-        if !has_written {
+        // A segment that retention has removed cannot be reopened, and needs no repair.
+        let is_gone =
+            matches!(result, Err(DiskError::NotFound)) && self.layout != target.log.layout;
+        if is_gone {
+            self.stage = ScrubStage::Locating;
+        }
+        if is_gone || !has_written {
             self.follow_layout(target.log);
         }
         match (&self.stage, result) {

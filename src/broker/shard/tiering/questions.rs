@@ -170,7 +170,7 @@ impl TieringHost<'_> {
                     }
                 };
                 found.map(|segment| FoundRecord {
-                    timestamp: segment.first_timestamp,
+                    timestamp: segment.first_timestamp.known().unwrap_or(segment.uploaded_at),
                     ..FoundRecord::at(offset, None)
                 })
             }

@@ -8,13 +8,13 @@
 //! delayed retry of the aborted batch may arrive as well. So a batch that begins where a batch of an
 //! ended transaction began is judged by its content:
 //!
-//! | the earlier batch | other content | the same content, as far as is known |
+//! | content | condition | the batch is |
 //! |---|---|---|
-//! | was committed | refused | a duplicate |
-//! | was not, and this one could come next | appended | refused |
-//! | was not, and later records are stored | refused | a duplicate |
+//! | other | it could come next | appended |
+//! | the same, as far as is known | the earlier batch is known to be committed | a duplicate |
+//! | any | otherwise | refused |
 //!
-//! Equal bytes prove nothing in the middle row: a job that copies records with their timestamps
+//! Equal bytes prove no retry of an aborted batch: a job that copies records with their timestamps
 //! builds the same batch again. Appending a retry would commit aborted records, and acknowledging
 //! new records would lose them. A refusal is safe for both, since no client waits for the retry.
 
@@ -72,18 +72,20 @@ impl ProducerEntry {
         };
         let (ended, current) = self.batches.split_at(self.batches.partition_point(has_ended));
         let begins_alike = |batch: &&ProducerBatch| batch.first_sequence == header.base_sequence;
-        let equal = ended.iter().rfind(|it| it.may_equal(header, has_append_time));
-        if let Some(batch) = current.iter().rfind(begins_alike) {
-            let original = Some(batch).filter(|it| it.has_sequences_of(header)).or(equal);
-            return original.map_or(SequenceCheck::OutOfOrder, |it| SequenceCheck::Duplicate(*it));
+        match current.iter().rfind(begins_alike) {
+            Some(batch) if batch.has_sequences_of(header) => {
+                return SequenceCheck::Duplicate(*batch);
+            }
+            Some(_) => return SequenceCheck::OutOfOrder,
+            None => {}
         }
         let mut abandoned = ended.iter().rev().take_while(|it| !it.is_committed);
         let may_be_next =
             is_next || (current.is_empty() && abandoned.any(|batch| begins_alike(&batch)));
-        match (equal, may_be_next) {
-            (None, true) => SequenceCheck::Append,
-            (Some(original), false) => SequenceCheck::Duplicate(*original),
-            (Some(_), true) | (None, false) => SequenceCheck::Reused,
+        match ended.iter().rfind(|it| it.may_equal(header, has_append_time)) {
+            None if may_be_next => SequenceCheck::Append,
+            Some(original) if original.is_committed => SequenceCheck::Duplicate(*original),
+            _ => SequenceCheck::Reused,
         }
     }
 }
@@ -195,7 +197,7 @@ mod tests {
         // The second batch of the next transaction overtakes the first, which was refused.
         assert_eq!(partition.send(batch(3, 1, 201)), SequenceCheck::Append);
         assert_eq!(partition.send(batch(2, 1, 200)), SequenceCheck::Reused);
-        assert_eq!(partition.duplicate_at(batch(2, 1, 102)), Some(3));
+        assert_eq!(partition.send(batch(2, 1, 102)), SequenceCheck::Reused, "it was aborted");
     }
 
     #[test]
