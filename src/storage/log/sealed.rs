@@ -54,12 +54,13 @@ impl Log {
         // done by now, so close it.
         at.checked_sub(1).into_iter().for_each(|before| self.sealed[before].let_go());
         self.sealed.insert(at, new);
-        self.layout += 1;
         // Evict the in-memory chunks of the replaced segments: their bytes and positions do not
-        // match the compacted segment.
+        // match the compacted segment. They must leave with the old version, or a recall would look
+        // for their bytes in the new file.
         while self.tail.first_segment().is_some_and(|base| old.last() >= Some(&base)) {
             assert!(self.evict(chunks), "what is sealed is durable");
         }
+        self.layout += 1;
     }
 
     /// Whether a compaction, move or truncation has exclusive use of the sealed segments.

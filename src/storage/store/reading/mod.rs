@@ -13,7 +13,7 @@ use super::{Owner, Reply, StoreEvent};
 use crate::io::{DiskDone, DiskResult, MemoryRange};
 use crate::log::{
     AbortedTransaction, BatchRuns, FoundBatch, Load, Log, Part, Parts, Place, Read, ReadError,
-    ReadStep, RunSearch, TimestampSearch,
+    ReadStep, RunSearch, SegmentRange, TimestampSearch,
 };
 use crate::record::BatchHeader;
 use crate::types::{Offset, TopicPartition};
@@ -76,6 +76,7 @@ pub enum LogQuery {
     Search(TimestampSearch),
     Header(Box<FirstRecordSearch>),
     Runs(Box<RunSearch>),
+    Range(SegmentRange),
 }
 
 impl LogQuery {
@@ -96,6 +97,10 @@ impl LogQuery {
                 ReadStep::Done(runs) => ReadStep::Done(ReadDone::Runs(Box::new(runs))),
                 ReadStep::Load(load) => ReadStep::Load(load),
             },
+            Self::Range(range) => match range.step(log)? {
+                ReadStep::Done(parts) => ReadStep::Done(ReadDone::Parts(parts)),
+                ReadStep::Load(load) => ReadStep::Load(load),
+            },
             Self::Header(search) => match search.step(log)? {
                 ReadStep::Done(Some(header)) => ReadStep::Done(ReadDone::Header(header)),
                 ReadStep::Done(None) => ReadStep::Done(ReadDone::Found(None)),
@@ -110,6 +115,7 @@ impl LogQuery {
             Self::Header(search) => search.loaded(load, bytes),
             Self::Search(search) => search.loaded(load, bytes),
             Self::Runs(search) => search.loaded(load, bytes),
+            Self::Range(_) => unreachable!("a range loads only its file"),
         }
     }
 }
