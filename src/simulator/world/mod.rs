@@ -414,6 +414,7 @@ impl World {
         self.is_serving()
             && self.clients.iter().all(Client::is_done)
             && !self.has_moves()
+            && !self.readers_hoard()
             && self.replicas_are_equal()
             && check::processed::check_end(&self.model).is_ok()
             && check::settled::check_end(&self.model).is_ok()
@@ -499,6 +500,7 @@ impl World {
             Event::Connect { client } => self.connect(client),
             Event::Closed { connection } => self.link_lost(connection),
             Event::Wake { client } => self.wake(client),
+            Event::Fault if self.readers_hoard() => self.after(1_000_000, Event::Fault),
             Event::Fault if !self.hangs_instead() => self.next_fault(),
             Event::HangStep => self.step_hang()?,
             Event::SlowReaders { life } if life == self.life => self.step_slow_readers()?,

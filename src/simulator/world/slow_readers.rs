@@ -46,6 +46,14 @@ impl World {
         }
     }
 
+    /// In this state no fault comes and no run ends, so that the property has the time to judge it.
+    pub(super) fn readers_hoard(&self) -> bool {
+        let mut shards = self.broker.iter().flat_map(|broker| broker.shards.iter().flatten());
+        self.config.plan.has(Feature::SlowReaders)
+            && self.is_serving()
+            && shards.any(|shard| unhindered::is_hoarded(shard.store()))
+    }
+
     pub(super) fn step_slow_readers(&mut self) -> Result<(), Violation> {
         if self.broker.is_none() {
             return Ok(());
