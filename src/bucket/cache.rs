@@ -2,6 +2,7 @@
 //!
 //! Most chunks are read once, so a chunk begins in memory and costs the disk nothing. It becomes a
 //! file if it is downloaded again, or if memory is full of chunks that their readers have not passed.
+//! Evicted chunks that unsent responses still hold count as such, so slow readers get files.
 //! The files have no names, so a crash leaves nothing behind, and a response that is being sent keeps
 //! its chunk alive. While the disk is short of space, no files are made.
 
@@ -96,6 +97,7 @@ impl ChunkCache {
             pool: TaskPool::start("download", THREADS)?,
             messages: messages.clone(),
             chunks: BTreeMap::new(),
+            held: Vec::new(),
             remembered: VecDeque::new(),
             wanted: VecDeque::new(),
             running: Vec::new(),
@@ -166,6 +168,8 @@ struct CacheState {
     pool: TaskPool,
     messages: Sender<CacheMessage>,
     chunks: BTreeMap<ChunkId, CachedChunk>,
+    /// Chunks that were evicted from memory while a response referred to them.
+    held: Vec<MemoryRange>,
     /// The checksums of the latest downloads. A collision only costs a file.
     remembered: VecDeque<u32>,
     /// The chunks that reads wait for and that are not being downloaded, with their rate.
@@ -182,7 +186,7 @@ impl CacheState {
     fn serve(mut self, inbox: &Receiver<CacheMessage>) {
         let mut checked = Instant::now();
         loop {
-            let is_idle = self.chunks.is_empty() && self.wanted.is_empty();
+            let is_idle = self.chunks.is_empty() && self.wanted.is_empty() && self.held.is_empty();
             match inbox.recv_timeout(if is_idle { Duration::MAX } else { SPACE_CHECK }) {
                 Ok(CacheMessage::Read(read, done)) => self.read(read, done),
                 Ok(CacheMessage::Downloaded(id, result)) => self.downloaded(id, &result),
@@ -192,6 +196,7 @@ impl CacheState {
             if checked.elapsed() >= SPACE_CHECK {
                 checked = Instant::now();
                 self.has_space = self.downloader.files.has_space();
+                self.held.retain(|it| !it.is_unshared());
                 self.chunks.retain(|_, chunk| {
                     chunk.is_passed |= chunk.used.elapsed() >= ABANDONED_AFTER;
                     self.has_space || chunk.is_in_memory()
@@ -299,7 +304,9 @@ impl CacheState {
         let (Range { start, end }, crc) = (object.range_of(chunk), object.crcs[chunk]);
         let awaited = self.chunks.values().filter(|it| it.is_in_memory() && !it.is_passed);
         let running = self.running.iter().map(|it| it.memory_bytes);
-        let taken: u64 = awaited.map(|it| it.part.len()).chain(running).sum();
+        self.held.retain(|it| !it.is_unshared());
+        let held = self.held.iter().map(|it| it.len() as u64);
+        let taken: u64 = awaited.map(|it| it.part.len()).chain(running).chain(held).sum();
         let wants_file =
             self.remembered.contains(&crc) || taken + end - start > self.memory_bytes_max;
         self.remembered.truncate(REMEMBERED_MAX - 1);
@@ -363,7 +370,9 @@ impl CacheState {
             let is_over = bytes > bytes_max || chunks.clone().count() > self.chunks_max(is_memory);
             let oldest = chunks.min_by_key(|(_, it)| (!it.is_passed, it.used));
             let Some(id) = oldest.filter(|_| is_over).map(|(id, _)| id.clone()) else { return };
-            self.chunks.remove(&id);
+            if let Some(CachedChunk { part: Part::Memory(range), .. }) = self.chunks.remove(&id) {
+                self.held.extend(Some(range).filter(|it| !it.is_unshared()));
+            }
         }
     }
 

@@ -149,7 +149,6 @@ pub(crate) fn catchers(bug: Bug) -> &'static [&'static str] {
         Bug::AcknowledgeBeforeCommit => &["acknowledged", "shown", "recovery", "read_back"],
         // Records expire early, or the producer state that detects duplicates does.
         Bug::BelieveClock => &["acknowledged", "shown", "answers", "duplicates"],
-        Bug::TakeNewRecordsForRetry => &["acknowledged", "atomic", "isolated", "answers"],
         // Clients rarely notice; an assertion in the broker does.
         Bug::AnswerDuplicateEarly => &[ASSERTION],
         // "answers": a consumer fetches past lost records that it has already seen. Where log
@@ -253,6 +252,7 @@ fn transaction_catchers(bug: Bug) -> &'static [&'static str] {
         Bug::ForgetOpenTransactions | Bug::EvictOpenProducer => &["isolated", "ends"],
         Bug::StableBeforeMarker => &["stable", "index"],
         Bug::AbortedOffByOne | Bug::DropMarkerEarly => &["index", "atomic"],
+        Bug::TakeNewRecordsForRetry => &["acknowledged", "atomic", "isolated", "answers"],
         Bug::AcceptOldMarker => &["atomic", "isolated"],
         // The transaction hangs, or the producer's next marker ends it.
         Bug::AcceptOldEpochData

@@ -84,6 +84,13 @@ pub(crate) fn invalid_batch_code(invalid: Invalid) -> (ErrorCode, Message) {
     (code, Cow::Borrowed(text))
 }
 
+/// Clients abort on this error and get a new epoch. OUT_OF_ORDER_SEQUENCE_NUMBER would be fatal to
+/// librdkafka.
+const REUSED_SEQUENCE: (ErrorCode, &str) = (
+    ErrorCode::UnknownProducerId,
+    "an earlier transaction has used this sequence number: abort, and send the records again",
+);
+
 /// Returns the error code and message for a failed append.
 pub(crate) fn append_error_code(error: AppendError) -> (ErrorCode, Message) {
     let (code, text) = match error {
@@ -104,12 +111,7 @@ pub(crate) fn append_error_code(error: AppendError) -> (ErrorCode, Message) {
             ErrorCode::OutOfOrderSequenceNumber,
             "a sequence number is missing in front of the batch",
         ),
-        // Clients abort on this error and get a new epoch. OUT_OF_ORDER_SEQUENCE_NUMBER would be
-        // fatal to librdkafka.
-        AppendError::ReusedSequence => (
-            ErrorCode::UnknownProducerId,
-            "an earlier transaction has used this sequence number: abort, and send the records again",
-        ),
+        AppendError::ReusedSequence => REUSED_SEQUENCE,
         AppendError::OldProducerEpoch { current } => {
             let text = format!("a producer of epoch {current} has taken over");
             return (ErrorCode::InvalidProducerEpoch, text.into());

@@ -253,6 +253,18 @@ fn a_first_pass_stays_in_memory_and_a_second_one_fills_the_files() {
 }
 
 #[test]
+fn unsent_responses_hold_no_more_memory_than_the_cache_has() {
+    let it = CachedObject::new(200, 200 * MEBIBYTE, "/dev/shm");
+    let fetch = |chunk: u64| match it.ask(chunk, false).recv().unwrap() {
+        Ok(BucketDone::Parts(ranges)) => ranges[0][0].clone(),
+        other => panic!("{other:?}"),
+    };
+    let unsent: Vec<Part> = (0..199).map(fetch).collect();
+    let in_memory = unsent.iter().filter(|part| matches!(part, Part::Memory(_))).count();
+    assert!((64..=2 * 64).contains(&in_memory), "{in_memory}");
+}
+
+#[test]
 fn the_least_recently_used_chunk_leaves_a_full_cache() {
     // Searches pass no chunk, so all after the first 64 become files, if the directory exists.
     for (directory, first) in [("/dev/shm", 64), ("/missing", 0)] {
