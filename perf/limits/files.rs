@@ -81,7 +81,7 @@ impl Files {
 }
 
 fn open(path: FileName, mode: OpenMode, closer: &Closer) -> FileHandle {
-    match perform(DiskOp::Open { path, mode, create: true }, closer) {
+    match perform(&DiskOp::Open { path, mode, create: true }, closer) {
         Ok(DiskDone::Opened { file, .. }) => file,
         other => panic!("open: {other:?}"),
     }
