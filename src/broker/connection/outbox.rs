@@ -90,6 +90,12 @@ impl Outbox {
         }
     }
 
+    /// Appends `bytes`. If they exceed an empty buffer, they become the buffer instead of being copied.
+    pub fn take_over(&mut self, bytes: Vec<u8>) {
+        let is_replaced = self.own.is_empty() && bytes.len() > self.own.capacity();
+        self.write(|own| if is_replaced { *own = bytes } else { own.extend_from_slice(&bytes) });
+    }
+
     pub fn push_memory(&mut self, range: MemoryRange) {
         self.bytes += range.len() as u64;
         self.pinned_bytes += range.len() as u64;

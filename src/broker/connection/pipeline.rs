@@ -43,6 +43,10 @@ impl Response {
     }
 
     fn send(self, outbox: &mut Outbox) {
+        if self.inserted.is_empty() {
+            outbox.take_over(self.bytes);
+            return outbox.mark(self.mark);
+        }
         write_out(self.mark, &self.bytes, self.inserted, outbox);
     }
 }

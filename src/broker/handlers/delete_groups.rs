@@ -2,7 +2,7 @@
 //! their coordinator, which deletes their state at the share coordinators first.
 
 use super::audit_trail::{ChangeAuthor, short_name};
-use super::names::refuse_too_many;
+use super::names::{names_of_groups, refuse_too_many};
 use crate::acl::AclOperation;
 use crate::coordinator::group::{GroupError, Request, Response, ShareStateChange};
 use crate::partitions::CoordinatorRequest;
@@ -29,7 +29,7 @@ struct DeleteShareGroups {
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let request = decode!(frame, DeleteGroupsRequest, "a DeleteGroups");
-    if let Some(refusal) = refuse_too_many(ctx, request.groups_names.len()) {
+    if let Some(refusal) = refuse_too_many(ctx, names_of_groups(request.groups_names)) {
         return refusal;
     }
     let groups = (request.groups_names.iter().map(str::to_owned), String::as_str);

@@ -9,6 +9,7 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 
 use super::audit_trail::ChangeAuthor;
+use super::names::{names_of_topics, refuse_too_many};
 use crate::acl::{AclOperation, AclResource};
 use crate::controller::schemas_topic;
 use crate::partitions::{Answer, Ask};
@@ -47,6 +48,11 @@ struct DeletionItem {
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let request = decode!(frame, DeleteRecordsRequest, "a DeleteRecords");
+    if let Some(refusal) =
+        refuse_too_many(ctx, names_of_topics(request.topics, |it| it.partitions.len()))
+    {
+        return refusal;
+    }
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let until = ctx.view.cluster.is_member.then(|| ctx.now.instant.after(timeout));
     let author = ChangeAuthor::of(ctx, frame);

@@ -4,6 +4,7 @@
 //! whether a name exists nor which name an id has.
 
 use super::audit_trail::ChangeAuthor;
+use super::names::refuse_too_many;
 use super::refusals::Reason;
 use super::screening::{Screening, submit};
 use crate::acl::{AclOperation, AclResource};
@@ -43,6 +44,9 @@ struct DeleteTopics {
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let request = decode!(frame, DeleteTopicsRequest, "a DeleteTopics");
+    if let Some(refusal) = refuse_too_many(ctx, request.topic_names.len() + request.topics.len()) {
+        return refusal;
+    }
     let names = request.topic_names.iter().map(|name| TopicReference::Name(name.to_owned()));
     let states = request.topics.iter().map(|state| match state.name {
         Some(name) if state.topic_id == Uuid::ZERO => TopicReference::Name(name.to_owned()),

@@ -1,6 +1,6 @@
 //! DescribeGroups: state, members and assignments.
 
-use super::names::{distinct, refuse_too_many};
+use super::names::{distinct, names_of_groups, refuse_too_many};
 use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::group::{DescribedGroup, GroupError, Request, Response};
 use crate::protocol::ArrayWriter;
@@ -25,7 +25,7 @@ struct DescribeGroups {
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let request = decode!(frame, DescribeGroupsRequest, "a DescribeGroups");
-    if let Some(refusal) = refuse_too_many(ctx, request.groups.len()) {
+    if let Some(refusal) = refuse_too_many(ctx, names_of_groups(request.groups)) {
         return refusal;
     }
     let (requester, has_operations) =

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::names::{names_of_topics, refuse_too_many};
 use crate::acl::{AclOperation, AclResource};
 use crate::partitions::{ActiveProducer, Answer, Ask};
 use crate::protocol::messages::describe_producers::{
@@ -30,6 +31,11 @@ struct DescribeProducers {
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let request = decode!(frame, DescribeProducersRequest, "a DescribeProducers");
+    if let Some(refusal) =
+        refuse_too_many(ctx, names_of_topics(request.topics, |it| it.partition_indexes.len()))
+    {
+        return refusal;
+    }
     let mut wanted = BTreeMap::<&str, BTreeSet<i32>>::new();
     for topic in request.topics {
         wanted.entry(topic.name).or_default().extend(topic.partition_indexes.iter());

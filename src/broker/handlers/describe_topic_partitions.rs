@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::names::refuse_too_many;
 use crate::acl::{AclOperation, AclResource};
 use crate::metadata::{PartitionState, Topic, validate_topic_name};
 use crate::partitions::is_internal;
@@ -34,6 +35,9 @@ impl Shown<'_> {
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let request = decode!(frame, DescribeTopicPartitionsRequest, "a DescribeTopicPartitions");
+    if let Some(refusal) = refuse_too_many(ctx, request.topics.len()) {
+        return refusal;
+    }
     if request.cursor.is_some_and(|cursor| cursor.partition_index < 0) {
         let names = request.topics.iter().map(|topic| topic.name);
         let mut topics = ArrayWriter::of::<DescribeTopicPartitionsResponse<'_>>(ctx.version);

@@ -2,7 +2,7 @@
 
 use core::fmt::Debug;
 
-use super::names::{distinct, refuse_too_many};
+use super::names::{distinct, names_of_groups, refuse_too_many};
 use crate::acl::{AclOperation, AclResource};
 use crate::coordinator::group::{GroupError, Refused, Request, Response};
 use crate::protocol::Array;
@@ -35,14 +35,14 @@ struct GroupDescription<A> {
     has_operations: bool,
 }
 
-pub(super) fn describe<A: DescribeApi>(
+pub(super) fn describe<'a, A: DescribeApi>(
     ctx: &mut Context<'_>,
     frame: &Frame<'_>,
-    (groups, has_operations): (Array<'_, &str>, bool),
+    (groups, has_operations): (Array<'a, &'a str>, bool),
     is_served: bool,
     api: A,
 ) -> Handled {
-    if let Some(refusal) = refuse_too_many(ctx, groups.len()) {
+    if let Some(refusal) = refuse_too_many(ctx, names_of_groups(groups)) {
         return refusal;
     }
     let (groups, requester) = (distinct(groups).map(str::to_owned), frame.requester.clone());

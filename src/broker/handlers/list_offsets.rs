@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use super::fetch::READ_COMMITTED;
+use super::names::{names_of_topics, refuse_too_many};
 use crate::acl::{AclOperation, AclResource};
 use crate::log::TimestampTarget;
 use crate::partitions::{Answer, Ask, Bounds, FoundRecord, TierBoundary};
@@ -63,6 +64,11 @@ const NONE: FoundRecord = FoundRecord {
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let request = decode!(frame, ListOffsetsRequest, "a ListOffsets");
+    if let Some(refusal) =
+        refuse_too_many(ctx, names_of_topics(request.topics, |it| it.partitions.len()))
+    {
+        return refusal;
+    }
     let mut call = PartitionCall::new(ListOffsets {
         read_committed: request.isolation_level == READ_COMMITTED,
         is_replica: ctx.is_replica(request.replica_id),

@@ -15,7 +15,20 @@ use crate::types::ClientFault;
 /// exist takes up to half of it, until its response is written.
 const NAME_BYTES: usize = 1 << 10;
 /// This many partitions count as one name.
-pub(super) const PARTITIONS_PER_NAME: usize = 8;
+pub(super) const PARTITIONS_PER_NAME: usize = 4;
+/// A group's name counts once more for each such part of it, since it is copied several times.
+const GROUP_BYTES_PER_NAME: usize = 64;
+
+pub(super) fn names_of_topics<T>(
+    topics: impl IntoIterator<Item = T>,
+    partitions: impl Fn(&T) -> usize,
+) -> usize {
+    topics.into_iter().map(|topic| 1 + partitions(&topic) / PARTITIONS_PER_NAME).sum()
+}
+
+pub(super) fn names_of_groups<'a>(groups: Array<'a, &'a str>) -> usize {
+    groups.iter().map(|group| 1 + group.len() / GROUP_BYTES_PER_NAME).sum()
+}
 
 /// Refuses a request that has too many `names` for the broker's memory.
 pub(super) fn refuse_too_many(ctx: &Context<'_>, names: usize) -> Option<Handled> {

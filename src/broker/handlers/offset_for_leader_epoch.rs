@@ -1,6 +1,7 @@
 //! OffsetForLeaderEpoch: returns the end offset of a leader epoch, which lets consumers detect log
 //! truncation (KIP-320).
 
+use super::names::{names_of_topics, refuse_too_many};
 use crate::acl::{AclOperation, AclResource};
 use crate::partitions::{Answer, Ask};
 use crate::protocol::messages::offset_for_leader_epoch::{
@@ -26,6 +27,11 @@ struct EpochItem {
 
 pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let request = decode!(frame, OffsetForLeaderEpochRequest, "an OffsetForLeaderEpoch");
+    if let Some(refusal) =
+        refuse_too_many(ctx, names_of_topics(request.topics, |it| it.partitions.len()))
+    {
+        return refusal;
+    }
     let mut call = PartitionCall::new(OffsetForLeaderEpoch);
     let is_misplaced = ctx.is_misplaced_replica(request.replica_id, frame);
     let who = frame.requester;

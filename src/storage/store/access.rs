@@ -125,7 +125,7 @@ impl Store {
         let log = &self.table[slot].log;
         match kind.step(log) {
             Ok(ReadStep::Done(done)) => {
-                self.table.count_usage(slot, done.bytes());
+                self.table.count_usage(slot, kind.served_bytes(&done));
                 return ReadOutcome::Done(Ok(done));
             }
             Err(error) => return ReadOutcome::Done(Err(ReadFailure::Segment(error))),

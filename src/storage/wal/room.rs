@@ -26,6 +26,7 @@ pub struct RoomWatch {
     futile: Option<FutileCheckpoints>,
     is_blocked: bool,
     had_extra_files: bool,
+    awaited_bytes: usize,
 }
 
 /// Consecutive checkpoints that left the log without room, and with the same files.
@@ -42,6 +43,14 @@ impl RoomWatch {
     #[inline]
     pub fn is_blocked(&self) -> bool {
         self.is_blocked
+    }
+
+    /// The size of the append for which the log must have room, given the largest that waits now.
+    /// A refused append no longer waits, but its client sends it again.
+    pub fn awaited_bytes(&mut self, waiting_bytes: usize) -> usize {
+        let refused_bytes = if self.is_blocked { self.awaited_bytes } else { 0 };
+        self.awaited_bytes = refused_bytes.max(waiting_bytes);
+        self.awaited_bytes
     }
 
     /// Call it after each checkpoint, once the log has recycled its files and has tried to grow.

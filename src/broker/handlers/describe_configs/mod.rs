@@ -11,6 +11,7 @@ mod unused;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::control::InOffice;
+use super::names::refuse_too_many;
 use super::refusals::Reason;
 use super::screening::settings_denial;
 use crate::acl::AclOperation;
@@ -63,6 +64,9 @@ pub(crate) fn on_controller(ctx: &mut Context<'_>, frame: &Frame<'_>, _: InOffic
 
 fn serve(ctx: &mut Context<'_>, frame: &Frame<'_>, settings: &BrokerSettings) -> Handled {
     let request = decode!(frame, DescribeConfigsRequest, "a DescribeConfigs");
+    if let Some(refusal) = refuse_too_many(ctx, request.resources.len()) {
+        return refusal;
+    }
     let known = Known { settings, image: ctx.image, node: ctx.view.identity.node };
     let mut denials = Denials::new();
     for resource in request.resources {

@@ -18,6 +18,7 @@ pub struct CompactionStep {
 }
 
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "a shard has one step at a time, in a box")]
 pub(super) enum Task {
     See,
     Keep { rules: KeepRules, base: Offset, settings: LogSettings, output: SegmentIndexer },

@@ -55,7 +55,7 @@ pub(crate) struct Admission {
     /// The most serious shortage that appends have met since the last [`StoreEvent::Room`].
     lack: Option<Lack>,
     /// Bytes needed by the largest waiting append.
-    wanted_bytes: usize,
+    pub(super) wanted_bytes: usize,
     pub(super) room: RoomWatch,
 }
 

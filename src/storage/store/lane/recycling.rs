@@ -146,8 +146,9 @@ impl Committer {
         let lane = &mut self.lanes[index];
         // The checkpoint has just ended.
         let now = lane.checkpointer.ran_until(Instant::new(0));
-        let has_room = lane.lacks(BLOCK_BYTES) != Some(Lack::Checkpoint);
         let mut room = std::mem::take(&mut lane.admission.room);
+        let bytes = room.awaited_bytes(lane.admission.wanted_bytes).max(BLOCK_BYTES);
+        let has_room = lane.lacks(bytes) != Some(Lack::Checkpoint);
         room.checkpointed(lane.wal(), has_room, now, |event| out.log(event));
         lane.admission.room = room;
         if lane.admission.room.is_blocked() {

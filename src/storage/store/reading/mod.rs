@@ -80,6 +80,12 @@ pub enum LogQuery {
 }
 
 impl LogQuery {
+    /// The bytes that count as the partition's load. A fetch has already counted those of a recall.
+    #[inline]
+    pub(super) fn served_bytes(&self, done: &ReadDone) -> u64 {
+        if matches!(self, Self::Range(_)) { 0 } else { done.bytes() }
+    }
+
     pub(crate) fn step(&mut self, log: &Log) -> Result<ReadStep<ReadDone>, ReadError> {
         Ok(match self {
             Self::Read(read) => match read.step(log)? {
@@ -176,7 +182,9 @@ impl Reading {
         {
             if let Some(answer) = self.run(key, table, out) {
                 let job = self.jobs.remove(key as usize);
-                answer.iter().for_each(|done| table.count_usage(job.slot, done.bytes()));
+                answer
+                    .iter()
+                    .for_each(|done| table.count_usage(job.slot, job.kind.served_bytes(done)));
                 out.events().push(StoreEvent::Read(job.reply, job.id, answer));
             }
         }

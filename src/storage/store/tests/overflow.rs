@@ -103,3 +103,25 @@ fn a_full_log_whose_oldest_file_stays_needed_refuses_appends_after_a_while() {
     assert_eq!(world.append_of(9, slot, 0, &[7; 4 * KIB]), Outcome::Pending);
     assert_eq!(world.store.wal().total_bytes(), bytes);
 }
+
+#[test]
+fn a_batch_that_is_larger_than_the_room_that_is_left_is_refused_too() {
+    const LARGE: &[u8] = &[7; 40 * KIB];
+    let mut world = World::new();
+    world.store.config.sync_bytes = ALWAYS_LOGGED;
+    let slot = world.add_partition();
+    let meta = EntryMeta::without_partition(EntryKind::Metadata);
+    while world.first_lane().wal_mut().has_room(LARGE.len(), Urgency::Ordinary) {
+        world.first_lane().wal_mut().append(&meta, &[], &[7; 4 * KIB], Urgency::Ordinary);
+        world.settle();
+    }
+    assert!(world.first_lane().wal_mut().has_room(4 * KIB, Urgency::Ordinary));
+    for seconds in [20, 15] {
+        assert_eq!(world.append_of(9, slot, 0, LARGE), Outcome::NoRoom);
+        world.pass(seconds, TOTAL_BYTES);
+    }
+    assert_eq!(world.append_of(9, slot, 0, LARGE), FULL);
+    world.store.set_metadata_generation(None);
+    world.pass(2, TOTAL_BYTES);
+    assert_eq!(world.append_of(9, slot, 0, LARGE), Outcome::Pending);
+}
