@@ -7,12 +7,13 @@ use millstream::protocol::messages::produce::{
     PartitionProduceData, PartitionProduceResponse, ProduceRequest, TopicProduceData,
 };
 use millstream::protocol::{Array, ErrorCode, Records};
+use millstream::record::{Codec, Compression, compress};
 use millstream_testing::client::{Heard, request};
 use millstream_testing::requests::{Produced, with_fetch, with_produce};
 
 use super::batches::{
-    ATTRIBUTES, BASE_SEQUENCE, LAST_OFFSET_DELTA, LENGTH, MAGIC, MAX_TIMESTAMP, PRODUCER_EPOCH,
-    PRODUCER_ID, Plain, RECORD_COUNT, record, varint,
+    ATTRIBUTES, BASE_SEQUENCE, LAST_OFFSET_DELTA, LENGTH, MAGIC, PRODUCER_EPOCH, PRODUCER_ID,
+    Plain, RECORD_COUNT, record, record_later, varint,
 };
 use super::target::Target;
 
@@ -139,7 +140,8 @@ fn attributes_without_right() {
             .with(BASE_SEQUENCE, &sequence.to_be_bytes())
             .bytes()
     };
-    let far = i64::MAX.to_be_bytes();
+    let mut far = Vec::new();
+    compress(Compression::new(Codec::Zstd), &record_later(1 << 50, 0, b"v"), &mut far);
     refused(
         "attributes",
         &[
@@ -158,10 +160,11 @@ fn attributes_without_right() {
             ("codec 7", attributes(7).bytes(), ErrorCode::UnsupportedCompressionType),
             ("no sequence", producer(good(), 7, 0, -1), ErrorCode::InvalidRecord),
             (
-                "a far future in the compressed header",
-                attributes(4).with(MAX_TIMESTAMP, &far).bytes(),
+                "a far future in a compressed record",
+                Plain::around(1, &far).compressed_by(Codec::Zstd.id()).bytes(),
                 ErrorCode::InvalidTimestamp,
             ),
+            ("a codec on plain records", attributes(4).bytes(), ErrorCode::InvalidRecord),
         ],
     );
 }

@@ -15,8 +15,8 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
         "Whether a write is acknowledged once it is on disk, or milliseconds earlier, once it is \
          in memory."),
     row("produce.validation", Text, Some("full"), OneOf(&["header", "full"]), ReadOnly, Effective,
-        "Whether the broker decompresses a batch and validates every record, or trusts its header. \
-         With `header`, a broken batch is stored, and stops every consumer of its partition."),
+        "Whether the broker decompresses a batch and validates every record, or trusts its header \
+         and so may store a broken batch that stops every consumer of its partition."),
     row("admin.listen", Text, Some("127.0.0.1:9644"), Any, ReadOnly, Effective,
         "The address of the HTTP server for metrics and health checks, as ADDRESS:PORT; an empty \
          value disables the server."),

@@ -116,11 +116,24 @@ fn a_batch_that_is_larger_than_the_room_that_is_left_is_refused_too() {
         world.settle();
     }
     assert!(world.first_lane().wal_mut().has_room(4 * KIB, Urgency::Ordinary));
-    for seconds in [20, 15] {
-        assert_eq!(world.append_of(9, slot, 0, LARGE), Outcome::NoRoom);
-        world.pass(seconds, TOTAL_BYTES);
+    let (header, body) = world.batch_of(9, 0, LARGE);
+    let (batch, reply) = (
+        Batch { header: &header, body: &body, log_append_time: None },
+        Reply::to_request(ShardId::FIRST, 0, 0),
+    );
+    assert_eq!(world.store.append_or_queue(slot, &batch, &body, reply, world.now), Outcome::NoRoom);
+    let is_refusal =
+        |it: &StoreEvent| matches!(it, StoreEvent::Appended(_, Err(AppendError::StorageFull)));
+    for (seconds, is_refused) in [(20, false), (15, true)] {
+        // One checkpoint follows the other while an append is queued, so the store never rests.
+        for _ in 0..seconds * 100 {
+            world.now.instant = world.now.instant.after(Duration::from_millis(10));
+            world.turn();
+        }
+        assert_eq!(world.store.events().iter().any(is_refusal), is_refused);
     }
-    assert_eq!(world.append_of(9, slot, 0, LARGE), FULL);
+    world.pass(5, TOTAL_BYTES);
+    assert_eq!(world.append_of(9, slot, 0, LARGE), FULL, "its retry");
     world.store.set_metadata_generation(None);
     world.pass(2, TOTAL_BYTES);
     assert_eq!(world.append_of(9, slot, 0, LARGE), Outcome::Pending);

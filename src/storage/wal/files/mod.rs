@@ -438,7 +438,6 @@ impl Files {
         let needed = wanted + BLOCK_BYTES as u64;
         let holds = |slot: &Slot| slot.bytes >= needed;
         let large_enough = self.slots.iter().flatten().filter(|slot| holds(slot)).count();
-        let is_stuck = !can_recycle && !self.has_place(wanted, Urgency::MakesRoom);
         let too_small = large_enough < FREE_FILES_WANTED;
         let is_starting =
             count < STARTING_FILES && self.spare / SPARE_SHARE >= self.limits.first_file_bytes;
@@ -447,6 +446,7 @@ impl Files {
         }
         let mut bytes = self.next_file_bytes();
         let full = self.total_bytes() + bytes > self.bytes_max();
+        let is_stuck = !can_recycle && !self.has_place(wanted, Urgency::MakesRoom);
         let must_hold = too_small || is_stuck;
         if must_hold && count > 0 {
             // Once over the size limit, round up to a multiple of the maximum file size. Otherwise
