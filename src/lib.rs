@@ -8,7 +8,7 @@
 pub mod cli;
 
 pub use millstream_base::{
-    acl, audit, config, formats, io, metrics, planted, quota, record, spread, trace,
+    acl, audit, formats, io, metrics, planted, quota, record, spread, trace,
 };
 pub use millstream_broker::{
     balance, calls, connection, gate, mirror, node, partitions, peers, replication, request, shard,
@@ -20,6 +20,7 @@ pub use millstream_registry as registry;
 pub use millstream_schemas as schemas;
 pub use millstream_security as security;
 pub use millstream_server as runtime;
+pub use millstream_settings::config;
 pub use millstream_storage::{log, partition, store, tier, wal};
 pub use millstream_tools::{client, load, verdict, verification};
 pub use millstream_wire::{prng, protocol, types};

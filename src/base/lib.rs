@@ -1,8 +1,7 @@
-//! Record batches, settings, metrics and I/O types.
+//! Record batches, ACLs, metrics and I/O types.
 
 pub mod acl;
 pub mod audit;
-pub mod config;
 pub mod formats;
 pub mod io;
 pub mod metrics;

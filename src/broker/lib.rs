@@ -13,7 +13,8 @@ pub mod replication;
 pub mod request;
 pub mod shard;
 
-use millstream_base::{acl, audit, config, formats, io, metrics, planted, quota, record, trace};
+use millstream_base::{acl, audit, formats, io, metrics, planted, quota, record, trace};
 use millstream_control::{consensus, controller, coordinator, membership, metadata, secrets};
+use millstream_settings::config;
 use millstream_storage::{log, partition, store, tier, wal};
 use millstream_wire::{prng, protocol, types};

@@ -19,7 +19,8 @@ mod service;
 mod transport;
 mod trial;
 
-use millstream_base::{config, io, record};
+use millstream_base::{io, record};
+use millstream_settings::config;
 use millstream_storage::{log, tier};
 
 pub use self::cache::CacheFiles;

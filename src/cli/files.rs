@@ -19,6 +19,7 @@ use crate::io::{
 use crate::migration::{BlockingFiles, Disk};
 use crate::runtime::{create_directory, list_directory, lock_exclusively};
 use crate::store::{LOCK_FILE, META_PROPERTIES};
+use crate::types::ColdSort as _;
 
 /// Most of their time is spent waiting for reads and syncs, so there are more than cores.
 const THREADS_MIN: usize = 16;
@@ -146,7 +147,7 @@ impl BlockingFiles for Files {
                 .flat_map(|it| it.join().expect("a panic ends the process"))
                 .collect()
         });
-        results.sort_unstable_by_key(|(index, _)| *index);
+        results.cold_sort_by_key(|(index, _)| *index);
         results.into_iter().map(|(_, result)| result).collect()
     }
 }

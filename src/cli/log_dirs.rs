@@ -14,6 +14,7 @@ use super::{Bootstrap, CliError, ReportArgs, units};
 use crate::client::log_directories::{LogDirectory, Replica, begin_move, describe};
 use crate::client::{Cluster, grouped};
 use crate::protocol::ErrorCode;
+use crate::types::ColdSort as _;
 
 /// Show the data directories of brokers, and move partitions between them
 #[derive(Debug, Args)]
@@ -129,7 +130,7 @@ pub(super) fn run(args: &LogDirsArgs) -> Result<(), CliError> {
             let replicas = replicas_in(&directories);
             let wanted = |name: &str| topic.as_ref().is_none_or(|topic| topic == name);
             let mut replicas: Vec<_> = replicas.filter(|(_, it)| wanted(&it.topic)).collect();
-            replicas.sort_by_key(|(_, replica)| core::cmp::Reverse(replica.size_bytes));
+            replicas.cold_sort_by_key(|(_, replica)| core::cmp::Reverse(replica.size_bytes));
             let rows = replicas.into_iter().map(|(directory, replica)| {
                 Json::object([
                     ("topic", Json::text(&replica.topic)),

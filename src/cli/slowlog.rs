@@ -8,7 +8,7 @@ use super::json::Json;
 use super::output::print_rows;
 use super::timestamp;
 use crate::runtime::{Culprit, SlowStatus, Status};
-use crate::types::Timestamp;
+use crate::types::{ColdSort as _, Timestamp};
 
 /// Show the slowest requests of the last minutes, and what they waited for
 ///
@@ -60,7 +60,7 @@ pub(super) fn run(args: &SlowlogArgs) -> Result<(), CliError> {
     let of_nodes = nodes.iter().flat_map(|node| node.slow.iter().map(|it| (node.cluster, it)));
     let mut slow: Vec<_> = of_nodes.collect();
     slow.retain(|(_, slow)| args.api.as_ref().is_none_or(|api| slow.api.eq_ignore_ascii_case(api)));
-    slow.sort_by_key(|(_, slow)| core::cmp::Reverse(slow.own_nanos()));
+    slow.cold_sort_by_key(|(_, slow)| core::cmp::Reverse(slow.own_nanos()));
     let rows = slow.into_iter().take(args.max).map(|(member, slow)| {
         let mut row = row(slow, args.json);
         if ports.len() > 1 {
@@ -124,7 +124,7 @@ pub(super) fn culprit(slow: &SlowStatus) -> String {
 pub(super) fn places(slow: &SlowStatus) -> String {
     let least = slow.own_nanos() / 10;
     let mut long: Vec<_> = slow.own_stages().filter(|(_, nanos)| *nanos > least).collect();
-    long.sort_by_key(|(_, nanos)| core::cmp::Reverse(*nanos));
+    long.cold_sort_by_key(|(_, nanos)| core::cmp::Reverse(*nanos));
     let part = |(stage, nanos): &(&str, u64)| match slow.own_nanos() {
         0 => (*stage).to_owned(),
         all => format!("{} {} %", slow.stage_label(stage), nanos * 100 / all),

@@ -8,5 +8,6 @@ pub mod membership;
 pub mod metadata;
 pub mod secrets;
 
-use millstream_base::{acl, config, formats, io, planted, record, spread, trace};
+use millstream_base::{acl, formats, io, planted, record, spread, trace};
+use millstream_settings::config;
 use millstream_wire::{prng, protocol, types};

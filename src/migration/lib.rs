@@ -20,8 +20,9 @@ mod releases;
 mod restore;
 mod stored;
 
-use millstream_base::{config, io, record};
+use millstream_base::{io, record};
 use millstream_control::{consensus, metadata};
+use millstream_settings::config;
 use millstream_storage::{log, partition, store, tier, wal};
 use millstream_wire::{prng, types};
 

@@ -3,7 +3,7 @@
 use crate::io::{DiskError, DiskOp, DiskQueue, FileName};
 use crate::metadata::{Image, JournalEntry};
 use crate::store::{Sources, journal_snapshot_index, wal_id_named};
-use crate::types::{Now, Uuid};
+use crate::types::{ColdSort as _, Now, Uuid};
 use crate::wal::{LaneClaim, Replay, Replayed, ReplayedEntry};
 use crate::{Disk, NodeDirectories, Obstacle, ObstacleKind};
 
@@ -51,7 +51,7 @@ pub fn with_journal_entries(mut image: Image, entries: &[ReplayedEntry]) -> Resu
     let decoded = entries.iter().map(|entry| JournalEntry::decode(&entry.payload));
     let mut decoded: Vec<_> =
         decoded.collect::<Option<_>>().ok_or("an entry of the journal cannot be read")?;
-    decoded.sort_by_key(|entry| entry.at.index);
+    decoded.cold_sort_by_key(|entry| entry.at.index);
     for entry in decoded {
         if entry.at.index > image.at.index {
             image = image.apply(&entry).map_err(|error| {

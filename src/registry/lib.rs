@@ -12,11 +12,12 @@ mod service;
 mod validation;
 mod worker;
 
-use millstream_base::{acl, config, record};
+use millstream_base::{acl, record};
 use millstream_control::metadata;
 use millstream_schemas as schemas;
 use millstream_security as security;
 use millstream_server as runtime;
+use millstream_settings::config;
 use millstream_wire::{protocol, types};
 
 pub use self::service::Registry;

@@ -8,7 +8,7 @@ pub mod http;
 pub mod sasl;
 pub mod tls;
 
-use millstream_base::config;
+use millstream_settings::config;
 use millstream_wire::{protocol, types};
 pub use rustls;
 

@@ -20,7 +20,7 @@ use crate::io::{
     DirectoryEntry, DiskDone, DiskError, DiskOp, DiskResult, EntryKind, FileHandle, FileName,
     FreeSpace, OpenMode,
 };
-use crate::types::Timestamp;
+use crate::types::{ColdSort as _, Timestamp};
 
 /// Converts a disk request into an io_uring operation.
 ///
@@ -214,7 +214,7 @@ pub fn list_directory(path: &str) -> io::Result<Vec<DirectoryEntry>> {
         };
         entries.push(DirectoryEntry { name, kind, len });
     }
-    entries.sort_by(|a, b| a.name.cmp(&b.name));
+    entries.cold_sort_by(|a, b| a.name.cmp(&b.name));
     Ok(entries)
 }
 

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use super::observer::{CoreReport, Observer, Timestamps};
 use crate::types::{
-    Address, CollectTree as _, Offset, PartitionIndex, Timestamp, TopicPartition, Uuid,
+    Address, ColdSort as _, CollectTree as _, Offset, PartitionIndex, Timestamp, TopicPartition,
+    Uuid,
 };
 
 /// Limit on record timestamps looked up per scrape. Partitions with the largest lag come first.
@@ -138,7 +139,7 @@ impl<'a> Lag<'a> {
 /// the `RECORDS_MAX` largest lags are included.
 fn unread(lags: &[Lag<'_>]) -> Vec<(TopicPartition, Offset)> {
     let mut behind: Vec<&Lag<'_>> = lags.iter().filter(|lag| lag.records > 0).collect();
-    behind.sort_by_key(|lag| core::cmp::Reverse(lag.records));
+    behind.cold_sort_by_key(|lag| core::cmp::Reverse(lag.records));
     let mut records: Vec<_> = behind.iter().take(RECORDS_MAX).map(|lag| lag.next).collect();
     records.sort_unstable();
     records.dedup();

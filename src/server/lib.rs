@@ -42,11 +42,12 @@ mod wake;
 mod workers;
 mod zero_copy;
 
-use millstream_base::{acl, audit, config, io, metrics, record, trace};
+use millstream_base::{acl, audit, io, metrics, record, trace};
 use millstream_broker::{
     balance, connection, mirror, partitions, peers, replication, request, shard,
 };
 use millstream_control::{consensus, coordinator, metadata};
+use millstream_settings::config;
 use millstream_storage::{store, tier};
 use millstream_wire::{prng, protocol, types};
 

@@ -16,7 +16,7 @@ use crate::balance::home;
 use crate::metadata::Broker;
 use crate::metrics::Histogram;
 use crate::shard::{Report, ReportScope, Shard, Stage};
-use crate::types::{Now, Offset, ShardId, Timestamp, TopicPartition};
+use crate::types::{ColdSort as _, Now, Offset, ShardId, Timestamp, TopicPartition};
 
 /// Delay before the reports are requested again if partitions were moving between shards. It is
 /// roughly the duration of such a transfer.
@@ -129,7 +129,7 @@ impl Observer {
             // until all shards report the same version of the partition-to-shard assignment.
             let version = reports.first()?.shard.placement_version;
             if version.is_some() && reports.iter().all(|it| it.shard.placement_version == version) {
-                reports.sort_by_key(|report| report.shard.shard);
+                reports.cold_sort_by_key(|report| report.shard.shard);
                 return Some(reports);
             }
             std::thread::sleep(TRANSFER_PAUSE);
@@ -148,7 +148,7 @@ impl Observer {
             Question::Read(Box::new(move |core| drop(answer.send((core.shard.id(), read(core))))))
         };
         let mut results = self.ask(patience, question)?;
-        results.sort_by_key(|(shard, _)| *shard);
+        results.cold_sort_by_key(|(shard, _)| *shard);
         Some(results.into_iter().map(|(_, result)| result).collect())
     }
 

@@ -22,9 +22,10 @@ mod tests;
 mod transactions;
 mod world;
 
-use millstream_base::{acl, config, io, planted, record, trace};
+use millstream_base::{acl, io, planted, record, trace};
 use millstream_broker::{balance, connection, partitions, peers, replication, request, shard};
 use millstream_control::{consensus, metadata};
+use millstream_settings::config;
 use millstream_storage::{log, partition, store, tier, wal};
 use millstream_wire::{prng, protocol, types};
 

@@ -6,5 +6,6 @@ pub mod store;
 pub mod tier;
 pub mod wal;
 
-use millstream_base::{config, formats, io, metrics, planted, record, trace};
+use millstream_base::{formats, io, metrics, planted, record, trace};
+use millstream_settings::config;
 use millstream_wire::{prng, types};

@@ -5,6 +5,7 @@ pub mod load;
 pub mod verdict;
 pub mod verification;
 
-use millstream_base::{acl, config, record, spread};
+use millstream_base::{acl, record, spread};
 use millstream_security as security;
+use millstream_settings::config;
 use millstream_wire::{prng, protocol, types};

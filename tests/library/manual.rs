@@ -22,7 +22,7 @@ struct Page {
 static PAGES: [Page; 2] = [
     Page {
         path: "docs/configuration.md",
-        mark: "<!-- Generated from src/base/config/definitions: see \"testing.md\". -->\n",
+        mark: "<!-- Generated from src/settings/config/definitions: see \"testing.md\". -->\n",
         tables: settings,
     },
     Page {

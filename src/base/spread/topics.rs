@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{SpreadTerms, WeighedReplicas};
+use crate::types::ColdSort as _;
 
 /// A move takes the partition with the most suitable weight among this many.
 const CHOICES_MAX: usize = 16;
@@ -70,7 +71,7 @@ impl<'a> TopicSpreader<'a> {
             if self.shares.iter().all(|it| it.count <= enough) {
                 break;
             }
-            givers.sort_by_key(rank);
+            givers.cold_sort_by_key(rank);
             let crowded = givers.partition_point(|at| self.shares[*at].count <= enough);
             if givers[crowded..].iter().rev().any(|giver| self.hand_over(*giver, taker).is_some()) {
                 moves += 1;

@@ -13,6 +13,7 @@ use crate::protocol::messages::describe_user_scram_credentials::{
 use crate::protocol::messages::metadata_records::UserScramCredentialRecord;
 use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
+use crate::types::ColdSort as _;
 
 const NOT_FOUND: SecurityRefusal =
     SecurityRefusal::new(ErrorCode::ResourceNotFound, "the user has no SCRAM credentials");
@@ -75,7 +76,7 @@ fn credentials<'a>(
         }
         if let Some(Ok(infos)) = users.get_mut(name) {
             infos.push(CredentialInfo { mechanism, iterations });
-            infos.sort_unstable_by_key(|info| info.mechanism);
+            infos.cold_sort_by_key(|info| info.mechanism);
         }
     }
     users

@@ -12,7 +12,7 @@ use crate::protocol::{Array, ErrorCode};
 use crate::record::{Codec, crc32c};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::subscriptions::{PushedMetrics, Subscription};
-use crate::types::Uuid;
+use crate::types::{ColdSort as _, Uuid};
 
 /// Default push interval. A client that matches no subscription asks for subscriptions again after
 /// this time.
@@ -117,7 +117,7 @@ fn subscribed(ctx: &mut Context<'_>, frame: &Frame<'_>, instance: Uuid) -> Subsc
         // On the wire, the empty prefix matches all metrics.
         subscribed.metrics = vec![String::new()];
     }
-    subscribed.metrics.sort();
+    subscribed.metrics.cold_sort();
     subscribed.metrics.dedup();
     subscribed.id = i32::from_be_bytes(crc32c(told.as_bytes()).to_be_bytes());
     subscribed

@@ -6,7 +6,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
 use super::PeerEffect;
-use crate::types::{Address, Instant};
+use crate::types::{Address, ColdSort as _, Instant};
 
 /// A new connection triggers a fresh lookup if the last one is older than this.
 const LOOKUP_PAUSE: Duration = Duration::from_millis(250);
@@ -120,7 +120,7 @@ impl NameCache {
             name.drop_unknown();
         }
         if let Some(order) = name.orders.get_mut(&to.port) {
-            order.sort_by_key(|it| *it != address);
+            order.cold_sort_by_key(|it| *it != address);
         }
     }
 
@@ -128,7 +128,7 @@ impl NameCache {
     pub(super) fn demote(&mut self, to: &Address, address: SocketAddr) {
         let order = self.names.get_mut(&to.host).and_then(|name| name.orders.get_mut(&to.port));
         if let Some(order) = order {
-            order.sort_by_key(|it| *it == with_port(address, 0));
+            order.cold_sort_by_key(|it| *it == with_port(address, 0));
         }
     }
 

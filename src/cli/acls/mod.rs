@@ -19,6 +19,7 @@ use crate::acl::{Acl, AclEffect};
 use crate::client::{Cluster, acls};
 use crate::insight::acl_forms::require_ranges;
 use crate::protocol::ErrorCode;
+use crate::types::ColdSort as _;
 
 /// Allow and deny operations to users, and find out which rules they need
 #[derive(Debug, Args)]
@@ -186,7 +187,7 @@ fn report(change: &AclChange, acls: &[Acl], verbs: [&str; 2], none: &str) -> Res
 /// The rows of a table, by principal.
 fn rows<'a>(acls: impl IntoIterator<Item = &'a Acl>) -> Vec<Json> {
     let mut acls: Vec<&Acl> = acls.into_iter().collect();
-    acls.sort_by_key(|acl| &acl.principal);
+    acls.cold_sort_by_key(|acl| &acl.principal);
     acls.into_iter().map(row).collect()
 }
 

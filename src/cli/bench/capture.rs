@@ -16,6 +16,7 @@ use crate::client::configs::{self, Resource};
 use crate::client::{Cluster, visibility};
 use crate::load::{Payload, bytes};
 use crate::record::Codec;
+use crate::types::ColdSort as _;
 
 const PHASES_MAX: u64 = 24;
 const PHASE_SECONDS_MIN: u64 = 3;
@@ -139,7 +140,7 @@ fn offsets(topic: &WatchedTopic) -> f64 {
 /// Sorts the topics by their bytes, and makes one load of those beyond the limit of a scenario.
 fn pool_light_topics(topics: &mut Vec<WatchedTopic>) -> Option<String> {
     let weight = |it: &WatchedTopic| offsets(it) * it.sample.stored_bytes_per_record();
-    topics.sort_by(|one, other| weight(other).total_cmp(&weight(one)));
+    topics.cold_sort_by(|one, other| weight(other).total_cmp(&weight(one)));
     let light = topics.split_off(LOADS_MAX.min(topics.len()));
     let pool = topics.last_mut().filter(|_| !light.is_empty())?;
     for topic in &light {

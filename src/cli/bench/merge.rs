@@ -9,6 +9,7 @@ use super::output::ResultOptions;
 use crate::cli::{CliError, text};
 use crate::load::GeneratorPart;
 use crate::load::report::{Report, RunShare};
+use crate::types::ColdSort as _;
 
 /// Parts that began further apart did not load the cluster together.
 const START_MILLIS_APART_MAX: u64 = 1_000;
@@ -47,7 +48,7 @@ fn read(args: &MergeArgs) -> Result<Vec<Report>, CliError> {
 
 /// Fails unless the reports are all parts of one run, each once.
 pub(super) fn merged(mut reports: Vec<Report>) -> Result<Report, CliError> {
-    reports.sort_by_key(|it| it.share.map(|share| share.part.number));
+    reports.cold_sort_by_key(|it| it.share.map(|share| share.part.number));
     check(&reports)?;
     let mut sum = Report { share: None, ..reports[0].clone() };
     for (number, report) in (2..).zip(&reports[1..]) {

@@ -15,7 +15,7 @@ use crate::cli::{CliError, timestamp};
 use crate::tier::{
     BucketDone, ChunkedObject, FolderSurvey, ObjectStore, PartitionKeys, RemoteSegment, SegmentMeta,
 };
-use crate::types::Uuid;
+use crate::types::{ColdSort as _, Uuid};
 
 /// List the uploaded segments that are not served, and bring them back
 ///
@@ -91,7 +91,7 @@ fn visit(
     let survey = FolderSurvey::run(store, keys, &list(store, &folder)?, &current, now);
     let mut segments = survey.map_err(|error| format!("cannot read {folder}: {error}"))?.complete;
     segments.extend_from_slice(&current.set_aside);
-    segments.sort_by_key(|it| (it.name.base_offset, Reverse((it.name, it.end_offset))));
+    segments.cold_sort_by_key(|it| (it.name.base_offset, Reverse((it.name, it.end_offset))));
     segments.dedup_by_key(|it| it.name);
     let (mut next, mut rows) = (current.clone(), Vec::new());
     for segment in &segments {

@@ -11,6 +11,7 @@ use super::registry::is_of_registry;
 use crate::cli::CliError;
 use crate::cli::serve::surroundings::Process;
 use crate::config::{Properties, provided_values};
+use crate::types::ColdSort as _;
 
 const SUFFIX: &str = ".properties";
 
@@ -34,7 +35,7 @@ fn profile_names() -> Vec<String> {
     let entries = profile_directory().ok().and_then(|it| fs::read_dir(it).ok());
     let name = |entry: fs::DirEntry| Some(entry.file_name().to_str()?.strip_suffix(SUFFIX)?.into());
     let mut names: Vec<String> = entries.into_iter().flatten().flatten().filter_map(name).collect();
-    names.sort();
+    names.cold_sort();
     names
 }
 

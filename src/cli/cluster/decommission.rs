@@ -13,6 +13,7 @@ use crate::client::reassignments::THROTTLED;
 use crate::client::visibility::all_topics;
 use crate::client::{Cluster, configs, features, nodes, quorum};
 use crate::metadata::KRAFT_VERSION;
+use crate::types::ColdSort as _;
 
 const PAUSE: Duration = Duration::from_millis(300);
 
@@ -79,7 +80,7 @@ fn leaving_voters(cluster: &mut Cluster, nodes: &[i32]) -> Result<Vec<i32>, CliE
     let mut quorum = cluster.through_failover(quorum::describe)?;
     let mut leaving: Vec<_> = quorum.voters.iter().filter(|it| nodes.contains(&it.node)).collect();
     // Dead voters go first, which keeps the majority. The leader goes last, which saves elections.
-    leaving.sort_by_key(|it| (it.is_running(), it.node == quorum.leader));
+    leaving.cold_sort_by_key(|it| (it.is_running(), it.node == quorum.leader));
     let leaving: Vec<i32> = leaving.into_iter().map(|it| it.node).collect();
     for node in &leaving {
         voters::removable(&quorum, *node)?;

@@ -21,6 +21,7 @@ use crate::client::{ClientError, Cluster, quorum};
 use crate::insight::copy_meter::CopyMeter;
 use crate::insight::doctor::ClusterTiering;
 use crate::insight::overview::{Overview, by_name};
+use crate::types::ColdSort as _;
 use crate::verdict::Verdict;
 
 /// The pause between two checks of `--wait`.
@@ -237,7 +238,7 @@ fn compare_views(cluster: &Cluster, overview: &mut Overview) -> Result<(), Strin
 
 fn partition_problem(overview: &Overview) -> Option<String> {
     let mut topics: Vec<&str> = overview.ailing.iter().map(|(_, (topic, _))| &**topic).collect();
-    topics.sort_unstable_by_key(|topic| (overview.is_internal(topic), *topic));
+    topics.cold_sort_by_key(|topic| (overview.is_internal(topic), *topic));
     topics.dedup();
     if topics.len() > NAMED_MAX {
         topics.truncate(NAMED_MAX);

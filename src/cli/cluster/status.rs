@@ -16,6 +16,7 @@ use crate::client::nodes::{NodeDetails, NodeStatus};
 use crate::client::quorum::{QuorumInfo, QuorumReplica};
 use crate::insight::copy_meter::CopyMeter;
 use crate::insight::overview::{Ailment, Overview};
+use crate::types::ColdSort as _;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of partitions or topics per list in the text output. The JSON output lists all.
@@ -205,7 +206,7 @@ fn choose_shown(
     let mut ranked: Vec<_> = ranked.collect();
     ranked.sort_unstable();
     let rest = ranked.split_off(ranked.len().min(SHOWN_MAX));
-    ranked.sort_unstable_by_key(|(is_internal, _, it)| (*is_internal, *it));
+    ranked.cold_sort_by_key(|(is_internal, _, it)| (*is_internal, *it));
     let mut hidden: BTreeMap<(bool, Ailment, &str), usize> = BTreeMap::new();
     for (is_internal, _, (ailment, (topic, _))) in &rest {
         *hidden.entry((*is_internal, *ailment, topic)).or_default() += 1;
@@ -262,7 +263,7 @@ fn text(overview: &Overview) -> String {
         text += &format!("\n{progress}{table}{}", more(moves.len()));
     }
     let mut single = Vec::from_iter(overview.single_replica_topics());
-    single.sort_by_key(|topic| overview.is_internal(topic));
+    single.cold_sort_by_key(|topic| overview.is_internal(topic));
     if !single.is_empty() && status.nodes.iter().filter(|node| node.is_broker).count() > 1 {
         let names = single.iter().copied().take(SHOWN_MAX).collect::<Vec<_>>().join(", ");
         text += &format!("\ntopics with one replica: {names}\n{}", more(single.len()));

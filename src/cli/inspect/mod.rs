@@ -27,7 +27,7 @@ use crate::io::FileName;
 use crate::log::{FileKind, LEADER_EPOCHS_FILE, parse_file_name};
 use crate::metadata::{SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use crate::record::Batch;
-use crate::types::{Offset, PartitionIndex, TopicPartition, Uuid};
+use crate::types::{ColdSort as _, Offset, PartitionIndex, TopicPartition, Uuid};
 
 /// Show what a stopped broker has stored, and what its next start would do
 ///
@@ -233,7 +233,7 @@ fn file_lengths(directory: &std::path::Path) -> Result<FileLengths, CliError> {
             files.push((key, entry.metadata().map_err(failed)?.len()));
         }
     }
-    files.sort_by_key(|((base, _), _)| *base);
+    files.cold_sort_by_key(|((base, _), _)| *base);
     Ok(files)
 }
 

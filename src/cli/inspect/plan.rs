@@ -6,7 +6,7 @@ use crate::io::BLOCK_BYTES;
 use crate::log::{FileKind, Finding, Place, file_name};
 use crate::record::BatchHeader;
 use crate::store::{PartitionRecord, PartitionSource, synced_progress};
-use crate::types::{Offset, PartitionSequence, Position};
+use crate::types::{ColdSort as _, Offset, PartitionSequence, Position};
 use crate::wal::{EntryKind, ReplayedEntry};
 
 /// The predicted recovery of one partition.
@@ -62,7 +62,7 @@ impl Plan {
 
     fn recovery(source: &PartitionSource, files: &[((Offset, FileKind), u64)]) -> Self {
         let mut entries: Vec<&ReplayedEntry> = source.entries.iter().collect();
-        entries.sort_by_key(|entry| (entry.meta.sequence, entry.meta.position));
+        entries.cold_sort_by_key(|entry| (entry.meta.sequence, entry.meta.position));
         let first = entries.first().map(|entry| entry.meta.segment_base_offset);
         let record = source.record.as_ref();
         let mut plan = Self {

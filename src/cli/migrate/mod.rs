@@ -17,7 +17,7 @@ use super::json::Json;
 use super::{CliError, timestamp};
 use crate::config::{BrokerSettings, Source, describe_broker};
 use crate::migration::{ImportOptions, Obstacle, SettingValues};
-use crate::types::{CollectTree as _, Instant, Now};
+use crate::types::{ColdSort as _, CollectTree as _, Instant, Now};
 
 /// Maximum number of obstacles of one kind in text output. JSON lists all.
 const SHOWN_MAX: usize = 10;
@@ -93,7 +93,7 @@ pub(super) fn fixed_values(settings: &BrokerSettings) -> SettingValues {
 /// Formats each obstacle as a line with the problem and a line with the cure.
 pub(super) fn list_obstacles(obstacles: &[Obstacle]) -> String {
     let mut sorted = obstacles.to_vec();
-    sorted.sort_by_key(|obstacle| obstacle.kind);
+    sorted.cold_sort_by_key(|obstacle| obstacle.kind);
     let mut text = String::new();
     for of_kind in sorted.chunk_by(|one, other| one.kind == other.kind) {
         for Obstacle { problem, cure, .. } in of_kind.iter().take(SHOWN_MAX) {

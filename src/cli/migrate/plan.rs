@@ -8,6 +8,7 @@ use crate::cli::json::Json;
 use crate::cli::output::{print, print_json};
 use crate::cli::{CliError, ReportArgs, units};
 use crate::client::{Cluster, visibility};
+use crate::types::ColdSort as _;
 
 const FILE: &str = "server.properties";
 const HEALTH: &str = "millstream cluster health --wait";
@@ -151,7 +152,9 @@ fn steps(fleet: &Fleet, method: MigrationMethod) -> Result<Vec<PlanStep>, CliErr
         return Ok(Vec::new());
     }
     // The active controller goes last, so that the quorum elects only once.
-    left.sort_by_key(|node| (node.is_voter, fleet.overview.status.controller == Some(node.id)));
+    left.cold_sort_by_key(|node| {
+        (node.is_voter, fleet.overview.status.controller == Some(node.id))
+    });
     let brokers = fleet.nodes.iter().filter(|node| node.is_broker).map(|node| &*node.address);
     let export = format!("export MILLSTREAM_BOOTSTRAP={}", brokers.collect::<Vec<_>>().join(","));
     let check = format!("millstream migrate check --to {}", fleet.target.name().to_lowercase());

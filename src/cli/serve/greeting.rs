@@ -11,6 +11,7 @@ use crate::cli::output::print;
 use crate::cli::units;
 use crate::config::{ClusterSettings, Durability, LogFormat, OperationSettings};
 use crate::runtime::{DriverChoice, ThreadPlacement};
+use crate::types::ColdSort as _;
 
 const SESSION: &str = "broker.session.timeout.ms";
 /// Line of the startup banner shown if a machine check was graded slow.
@@ -223,7 +224,7 @@ fn shared_options(start: &Start, cluster: &ClusterSettings, open: &OpenListeners
     let (settings, inter_broker) = (&start.settings, &cluster.inter_broker_listener);
     let mut names: Vec<&str> = open.identity.endpoints.iter().map(|it| it.name.as_str()).collect();
     // Put the inter-broker listener last: the first name gets the client port from `--listen`.
-    names.sort_by_key(|name| *name == inter_broker);
+    names.cold_sort_by_key(|name| *name == inter_broker);
     let mut options = Vec::new();
     if !matches!(names[..], [] | ["PLAINTEXT"]) {
         options.push(format!("--listener-names {}", names.join(",")));

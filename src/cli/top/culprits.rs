@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::cli::table::Table;
 use crate::cli::units;
 use crate::runtime::Status;
+use crate::types::ColdSort as _;
 
 const ROWS_MAX: usize = 5;
 
@@ -23,7 +24,7 @@ pub(super) fn table<'a>(looks: impl IntoIterator<Item = (&'a Status, &'a Status)
         }
     }
     let mut rows = Vec::from_iter(sums);
-    rows.sort_by_key(|(_, (_, nanos))| core::cmp::Reverse(*nanos));
+    rows.cold_sort_by_key(|(_, (_, nanos))| core::cmp::Reverse(*nanos));
     let mut table = Table::new(&["CULPRIT", "CAUSE", "PRODUCES OVER 10 MS", "MEAN"]);
     for (culprit, (requests, nanos)) in rows.into_iter().take(ROWS_MAX) {
         let mean = units::nanos(nanos / requests);

@@ -14,7 +14,7 @@ use super::table::Table;
 use super::{CliError, timestamp, units};
 use crate::metrics::Histogram;
 use crate::runtime::{ApiStatus, CoreStatus, MemberStatus, Status};
-use crate::types::Timestamp;
+use crate::types::{ColdSort as _, Timestamp};
 
 /// The number of slowest requests shown.
 const SLOW: usize = 5;
@@ -101,7 +101,7 @@ fn view(before: &Status, now: &Status, admin: &str) -> String {
     view += &apis(before, now, seconds);
     view += &culprits::table([(before, now)]);
     let mut slow: Vec<_> = now.slow.iter().collect();
-    slow.sort_by_key(|slow| core::cmp::Reverse(slow.own_nanos()));
+    slow.cold_sort_by_key(|slow| core::cmp::Reverse(slow.own_nanos()));
     let mut table = Table::new(&[
         "SLOWEST LATELY",
         "TOOK",
@@ -168,7 +168,7 @@ fn apis(before: &Status, now: &Status, seconds: f64) -> String {
         .map(|api| (api.api.clone(), api.total.histogram().since(&earlier(api))))
         .filter(|(_, since)| since.count() > 0)
         .collect();
-    rows.sort_by_key(|(_, since)| core::cmp::Reverse(since.count()));
+    rows.cold_sort_by_key(|(_, since)| core::cmp::Reverse(since.count()));
     let commits = now.wal_commits.histogram().since(&before.wal_commits.histogram());
     rows.push(("commits to disk".to_owned(), commits));
     let mut table = Table::new(&["REQUESTS", "PER SECOND", "P50", "P99", "P99.9", "MAX"]);

@@ -8,6 +8,7 @@ use crate::metrics::DelayCause;
 use crate::runtime::{
     DirectoryPath, FigureQuery, ObjectiveFigures, ObjectiveStanding, ObjectiveWindow,
 };
+use crate::types::ColdSort as _;
 
 /// Fewer misses in a minute are no trend, however few requests there were.
 const BURNING_MISSES_MIN: u64 = 3;
@@ -143,7 +144,7 @@ impl DelayShare {
                 .map_or(0.0, |nanos| *nanos as f64 / total.max(1.0)),
         });
         let mut all: Vec<Self> = shares.collect();
-        all.sort_by(|one, other| {
+        all.cold_sort_by(|one, other| {
             other.requests.cmp(&one.requests).then(other.time.total_cmp(&one.time))
         });
         all

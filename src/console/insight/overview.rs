@@ -17,6 +17,7 @@ use crate::client::{
     ClientError, Cluster, OWN_ADDRESS, PartitionInfo, TopicInfo, shared_addresses,
 };
 use crate::migration::Obstacle;
+use crate::types::ColdSort as _;
 
 pub const FREE_SPACE: &str =
     "free space on its disk, lower the retention of topics, or move partitions away";
@@ -116,7 +117,7 @@ impl Overview {
         let mut overview =
             Self { gap, moves, unlisted_moves, meter, ..Self::new(status, topics, minimums) };
         let internal = &overview.internal_topics;
-        overview.moves.sort_by_key(|it| internal.contains(&it.partition.0));
+        overview.moves.cold_sort_by_key(|it| internal.contains(&it.partition.0));
         overview.ailing = overview.ailing_among(&overview.partitions);
         overview.measure(cluster);
         Ok(overview)
@@ -146,7 +147,7 @@ impl Overview {
             Some((ailment, name.clone()))
         });
         let mut ailing: Vec<_> = ailing.collect();
-        ailing.sort();
+        ailing.cold_sort();
         ailing
     }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::client::groups::{Group, NamedPartition};
 use crate::client::{ClientError, Cluster, OffsetAt, grouped, offsets, timestamps};
 use crate::protocol::ErrorCode;
-use crate::types::Offset;
+use crate::types::{ColdSort as _, Offset};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Position {
@@ -44,7 +44,7 @@ impl Position {
         let mut positions: Vec<Self> = partitions.into_iter().map(position).collect();
         pass_open_transactions(cluster, &mut positions)?;
         let mut by_lag: Vec<&Self> = positions.iter().collect();
-        by_lag.sort_by_key(|it| core::cmp::Reverse(it.lag()));
+        by_lag.cold_sort_by_key(|it| core::cmp::Reverse(it.lag()));
         let ages = ages(cluster, by_lag.into_iter().filter_map(Self::first_unread).take(ages_max))?;
         for position in &mut positions {
             let is_at_end = position.lag() == Some(0);

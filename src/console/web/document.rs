@@ -9,6 +9,7 @@ use serde_json::{Map, Value, json};
 
 use super::lock;
 use super::query::UrlQuery;
+use crate::types::ColdSort as _;
 
 const PAGE_ROWS: usize = 50;
 /// Limit on the renderings that are kept, for viewers who poll different pages of one table.
@@ -96,7 +97,7 @@ impl DocumentTable {
         let (sort, descends) =
             option("sort").strip_prefix('-').map_or((option("sort"), false), |name| (name, true));
         if let Some(column) = self.columns.iter().position(|name| *name == sort) {
-            rows.sort_by(|one, other| {
+            rows.cold_sort_by(|one, other| {
                 let order = compare(&one[column], &other[column]);
                 if descends { order.reverse() } else { order }
             });

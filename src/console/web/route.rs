@@ -15,7 +15,7 @@ use crate::metadata::Broker;
 use crate::runtime::Observer;
 use crate::security::connector::Connector;
 use crate::security::http::BearerToken;
-use crate::types::Address;
+use crate::types::{Address, ColdSort as _};
 
 /// Limit on each wait for a core or a broker. A page must load while a node hangs.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -80,7 +80,7 @@ impl ClientRoute {
                 security.connector(false),
             ),
         };
-        brokers.sort_by_key(|it| (it.is_fenced, it.id != settings.node_id));
+        brokers.cold_sort_by_key(|it| (it.is_fenced, it.id != settings.node_id));
         let address = |broker: &Broker| {
             let endpoint = listener
                 .and_then(|name| broker.endpoint(name))

@@ -11,7 +11,7 @@ use super::{Quorum, QuorumRole};
 use crate::protocol::messages::begin_quorum_epoch::{self as begin, BeginQuorumEpochRequest};
 use crate::protocol::messages::end_quorum_epoch::{self as end, EndQuorumEpochRequest};
 use crate::protocol::{Array, Call, CallResult, ErrorCode};
-use crate::types::NodeId;
+use crate::types::{ColdSort as _, NodeId};
 
 impl Quorum {
     /// Sends `BeginQuorumEpoch` to the voters that have not fetched recently.
@@ -78,7 +78,7 @@ impl Quorum {
         use end::{LeaderEndpoint, PartitionData, ReplicaInfo, TopicData};
         let Some(leadership) = self.leadership() else { return };
         let mut successors: Vec<_> = self.voters().others(self.own.key).map(|at| at.key).collect();
-        successors.sort_by_key(|key| Reverse(leadership.end_of(*key)));
+        successors.cold_sort_by_key(|key| Reverse(leadership.end_of(*key)));
         let candidate = |key: &ReplicaKey| ReplicaInfo {
             candidate_id: key.node.get(),
             candidate_directory_id: key.directory,

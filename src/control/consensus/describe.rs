@@ -14,7 +14,7 @@ use crate::protocol::messages::describe_quorum::{
     TopicQuorum,
 };
 use crate::protocol::{Array, ErrorCode};
-use crate::types::{Instant, NodeId};
+use crate::types::{ColdSort as _, Instant, NodeId};
 
 const BROKER_ENDPOINTS: i8 = 1;
 pub(super) const CONTROLLER_ENDPOINTS: i8 = 2;
@@ -117,7 +117,7 @@ impl Quorum {
             .chain(self.leader_for(to))
             .chain(registered.filter_map(|(node, at)| Some((*node, self.own.address_for(to, at)?))))
             .collect();
-        nodes.sort_by_key(|(node, _)| *node);
+        nodes.cold_sort_by_key(|(node, _)| *node);
         nodes.dedup_by_key(|(node, _)| *node);
         let directory = is_new.then(|| self.own.key.directory.to_string());
         let controllers: Vec<_> = (nodes.iter())

@@ -20,7 +20,7 @@ use crate::metadata::{
 };
 use crate::obstacle::all_or_obstacles;
 use crate::store::{FUTURE_SUFFIX, is_name_aside, partition_named};
-use crate::types::{NodeId, Offset, PartitionIndex, TopicPartition, Uuid};
+use crate::types::{ColdSort as _, NodeId, Offset, PartitionIndex, TopicPartition, Uuid};
 use crate::{BlockingFiles, Obstacle};
 
 /// Bounds the partitions that a directory's name can add to a topic of the image.
@@ -174,7 +174,7 @@ impl Inventory<'_> {
                 obstacles.extend(self.unfinished_move(&name).or_else(lost));
             }
         }
-        obstacles.sort();
+        obstacles.cold_sort();
         obstacles.dedup();
         obstacles
     }

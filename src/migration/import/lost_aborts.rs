@@ -3,6 +3,7 @@
 
 use super::segments::Segment;
 use crate::record::{EndTransactionMarker, Records};
+use crate::types::ColdSort as _;
 use crate::{Disk, Obstacle};
 
 /// The node is offline while a start reads, and its transactional topics may have terabytes.
@@ -10,7 +11,7 @@ pub(super) const SEARCH_BYTES_MAX: u64 = 8 << 30;
 
 /// Keeps as many segments as fit into `bytes_max`. Returns the size of the others.
 pub(super) fn limit<T>(segments: &mut Vec<T>, bytes: impl Fn(&T) -> u64, bytes_max: u64) -> u64 {
-    segments.sort_by_key(&bytes);
+    segments.cold_sort_by_key(&bytes);
     let mut total = 0;
     let fitting = segments.iter().take_while(|it| {
         total += bytes(it);

@@ -33,7 +33,7 @@ use crate::tier::{
     ObjectStore, ObjectVersion, Precondition, RestoreFence,
 };
 use crate::types::{
-    ClusterId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicPartition, Uuid,
+    ClusterId, ColdSort as _, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicPartition, Uuid,
 };
 use crate::wal::SlotWriter;
 use crate::{Disk, NodeDirectories, Obstacle, finish_handover};
@@ -239,7 +239,7 @@ impl RestorePlan {
             restored.keep_records(topic, now);
             topics.push(restored);
         }
-        topics.sort_by(|one, other| one.name.cmp(&other.name));
+        topics.cold_sort_by(|one, other| one.name.cmp(&other.name));
         let heartbeat = objects.read(&keys.heartbeat(), "delete it", Heartbeat::decode)?;
         let newest = newer_image(objects, keys, &backups, backup)?;
         let fence = next_fence(objects, keys, &image, newest.as_ref())?;

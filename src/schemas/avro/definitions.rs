@@ -1,15 +1,6 @@
-//! Has `apache-avro` validate the definitions of records, enums and fixed types.
-//!
-//! The library gets one definition at a time, without the types of its fields. On a whole schema it
-//! copies a type for each alias and each enclosing record, and refuses forward references and
-//! defaults that Java accepts.
+//! Validates the definitions of records, enums and fixed types, by the rules of Avro's Java library.
 
-use apache_avro::error::Details;
-use apache_avro::validator::{
-    self, EnumSymbolNameValidator, RecordFieldNameValidator, SchemaNameValidator,
-};
-use apache_avro::{AvroResult, Schema};
-use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 use super::model::AvroField;
 use super::text::excerpt;
@@ -34,44 +25,25 @@ pub(super) fn invalid_name(what: &str, name: &str) -> String {
     )
 }
 
-struct JavaNameRule;
-
-impl SchemaNameValidator for JavaNameRule {
-    /// Returns the start of the short name, and is only given short names.
-    fn validate(&self, name: &str) -> AvroResult<usize> {
-        if is_name(name) { Ok(0) } else { Err(Details::InvalidSchemaName(name.into(), "").into()) }
-    }
+fn check_name(what: &str, name: &str) -> Result<(), String> {
+    if is_name(name) { Ok(()) } else { Err(invalid_name(what, name)) }
 }
 
-impl RecordFieldNameValidator for JavaNameRule {
-    fn validate(&self, name: &str) -> AvroResult<()> {
-        if is_name(name) { Ok(()) } else { Err(Details::FieldName(name.into()).into()) }
-    }
-}
-
-impl EnumSymbolNameValidator for JavaNameRule {
-    fn validate(&self, name: &str) -> AvroResult<()> {
-        if is_name(name) { Ok(()) } else { Err(Details::EnumSymbolName(name.into()).into()) }
-    }
-}
-
-fn check(outline: Value) -> Result<(), String> {
-    // The library keeps the first validators that it is given, and refuses later ones.
-    _ = validator::set_schema_name_validator(Box::new(JavaNameRule));
-    _ = validator::set_record_field_name_validator(Box::new(JavaNameRule));
-    _ = validator::set_enum_symbol_name_validator(Box::new(JavaNameRule));
-    Schema::parse(outline).map(drop).map_err(|error| match error.details() {
-        Details::InvalidSchemaName(name, _) => invalid_name("type name", name),
-        Details::FieldName(name) => invalid_name("field name", name),
-        Details::EnumSymbolName(name) => invalid_name("enum symbol", name),
-        _ => excerpt(&error.to_string()),
+fn check_members<'a>(what: &str, mut names: impl Iterator<Item = &'a str>) -> Result<(), String> {
+    let mut seen = BTreeSet::new();
+    names.try_for_each(|name| {
+        check_name(what, name)?;
+        if seen.insert(name) {
+            Ok(())
+        } else {
+            Err(format!("duplicate {what} '{}'", excerpt(name)))
+        }
     })
 }
 
 pub(super) fn check_record(name: &str, fields: &[AvroField]) -> Result<(), String> {
-    let mut outline = json!({"type": "record", "name": name});
-    outline["fields"] = fields.iter().map(|it| json!({"name": it.name, "type": "null"})).collect();
-    check(outline)
+    check_name("type name", name)?;
+    check_members("field name", fields.iter().map(|it| &*it.name))
 }
 
 pub(super) fn check_enum(
@@ -79,11 +51,12 @@ pub(super) fn check_enum(
     symbols: &[&str],
     default: Option<&str>,
 ) -> Result<(), String> {
-    let mut outline = json!({"type": "enum", "name": name, "symbols": symbols});
-    if let Some(default) = default {
-        outline["default"] = default.into();
+    check_name("type name", name)?;
+    check_members("enum symbol", symbols.iter().copied())?;
+    match default.filter(|it| !symbols.contains(it)) {
+        Some(other) => Err(format!("the default '{}' is not a symbol of the enum", excerpt(other))),
+        None => Ok(()),
     }
-    check(outline)
 }
 
 /// Returns the size.
@@ -92,5 +65,5 @@ pub(super) fn check_fixed(name: &str, size: Option<&OrderedJson>) -> Result<usiz
     const SIZE_MAX: usize = i32::MAX as usize - 8;
     let size = size.and_then(|it| it.to_string().parse().ok()).filter(|&it| it <= SIZE_MAX);
     let size = size.ok_or_else(|| format!("a fixed type needs a 'size' from 0 to {SIZE_MAX}"))?;
-    check(json!({"type": "fixed", "name": name, "size": size})).map(|()| size)
+    check_name("type name", name).map(|()| size)
 }

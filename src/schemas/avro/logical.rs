@@ -1,7 +1,9 @@
 //! The logical types whose bytes are shown as a number or as text. All others appear as their
 //! underlying type, as in Avro's JSON encoding.
 
-use apache_avro::{BigDecimal, Decimal, Uuid};
+use bigdecimal::BigDecimal;
+use bigdecimal::num_bigint::BigInt;
+use uuid::Uuid;
 
 use super::model::{AvroProperties, AvroShape};
 use super::text::excerpt;
@@ -46,7 +48,7 @@ impl LogicalBytes {
             }
             Self::Decimal { scale, .. } => {
                 // No bytes, which the common default "" gives, are zero.
-                let unscaled = Decimal::new(bytes).map(Into::into).unwrap_or_default();
+                let unscaled = BigInt::from_signed_bytes_be(bytes);
                 Ok(BigDecimal::new(unscaled, scale.into()).to_plain_string())
             }
         }

@@ -122,6 +122,20 @@ fn unions_name_their_branch_only_if_the_value_does_not() {
 }
 
 #[test]
+fn errors_of_definitions_name_the_mistake() {
+    let field = r#"{"name":"a","type":"int"}"#;
+    for (members, words) in [
+        (&*format!(r#""type":"record","fields":[{field},{field}]"#), "duplicate field name 'a'"),
+        (r#""type":"record","fields":[{"name":"a-b","type":"int"}]"#, "not a valid field name"),
+        (r#""type":"enum","symbols":["A","A"]"#, "duplicate enum symbol 'A'"),
+        (r#""type":"enum","symbols":["1"]"#, "'1' is not a valid enum symbol"),
+        (r#""type":"enum","symbols":["A"],"default":"B""#, "the default 'B' is not a symbol"),
+    ] {
+        assert_refused(parse(&format!(r#"{{"name":"T",{members}}}"#), &[], true), words);
+    }
+}
+
+#[test]
 fn errors_of_data_name_the_field() {
     let order = schema(ORDER);
     assert_refused(order.encode("{}", None), "field 'id': it is missing");

@@ -15,7 +15,7 @@ use super::limits::MAY_NOT_SIGN;
 use super::store::{self, StoredCertificate, StoredKey};
 use crate::SecurityError;
 use crate::config::SecurityOptions;
-use crate::types::Timestamp;
+use crate::types::{ColdSort as _, Timestamp};
 
 const UNSUPPORTED_KEY: &str = "the private key is damaged or of an unsupported kind: expected RSA \
     with 2048 to 8192 bits, ECDSA with P-256, P-384 or P-521, or Ed25519, but not DSA; create one \
@@ -55,7 +55,7 @@ impl Identities {
                 Err(problem) => problems.push(format!("{origin}: {problem}")),
             }
         }
-        all.sort_by_key(|identity| !identity.chain[0].is_current());
+        all.cold_sort_by_key(|identity| !identity.chain[0].is_current());
         let Some(first) = all.first() else {
             let empty = format!(
                 "{origin}: there is no private key: a key store needs the key and its \

@@ -9,6 +9,7 @@ use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 use super::refuse;
 use crate::SecurityError;
 use crate::config::SecurityOptions;
+use crate::types::ColdSort as _;
 
 const PROTOCOLS: &str = "ssl.enabled.protocols";
 const SUITES: &str = "ssl.cipher.suites";
@@ -27,7 +28,7 @@ impl Suites {
         let mut provider = aws_lc_rs::default_provider();
         let mut known: Vec<_> = provider.cipher_suites.into_iter().map(fastest).collect();
         // AES-128 takes the least CPU for each byte, and a server chooses by its own order.
-        known.sort_by_key(|suite| !java_name(suite).contains("AES_128"));
+        known.cold_sort_by_key(|suite| !java_name(suite).contains("AES_128"));
         let (mut chosen, mut unknown) = (Vec::new(), Vec::new());
         for name in options.list(SUITES) {
             match known.iter().find(|suite| java_name(suite) == name) {

@@ -8,7 +8,7 @@ use crate::lag::Lag;
 use crate::metadata::PartitionState;
 use crate::observer::CoreReport;
 use crate::shard::PartitionReport;
-use crate::types::NodeId;
+use crate::types::{ColdSort as _, NodeId};
 
 /// The labels of a sample, and its two values: `[committed offset, lag]`.
 type Sample = (String, [i64; 2]);
@@ -52,7 +52,7 @@ fn write_brokers(page: &mut Page, reports: &[Arc<CoreReport>]) {
 fn write_topics(page: &mut Page, reports: &[Arc<CoreReport>]) {
     let partitions = reports.iter().flat_map(|report| &report.shard.partitions);
     let mut partitions: Vec<&PartitionReport> = partitions.filter(|it| it.is_leader).collect();
-    partitions.sort_unstable_by_key(|report| (&report.topic.name, report.partition));
+    partitions.cold_sort_by_key(|report| (&report.topic.name, report.partition));
     let name = "kafka_topic_partitions";
     page.head(name, "gauge", "Partitions of a topic.");
     for of_topic in partitions.chunk_by(|one, other| one.topic.name == other.topic.name) {

@@ -9,6 +9,7 @@ use crate::coordinator::transaction::TransactionCensus;
 use crate::metrics::Metrics;
 use crate::observer::CoreReport;
 use crate::shard::UnstablePartition;
+use crate::types::ColdSort as _;
 
 /// Limit on the partitions that get their own last stable offset samples. The partitions that have
 /// been stalled the longest are chosen.
@@ -45,7 +46,7 @@ fn write_unstable_partitions(page: &mut Page, mut unstable: Vec<&UnstablePartiti
     let help = "Partitions whose last stable offset has stood still beyond any timeout.";
     let late = unstable.iter().filter(|partition| partition.is_late).count();
     page.single("millstream_partitions_with_late_transactions", help, late);
-    unstable.sort_by_key(|partition| Reverse(partition.stalled));
+    unstable.cold_sort_by_key(|partition| Reverse(partition.stalled));
     unstable.truncate(UNSTABLE_MAX);
     let labels = |UnstablePartition { name: (topic, partition), .. }: &UnstablePartition| {
         format!("{{topic=\"{}\",partition=\"{partition}\"}}", topic.name)

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Culprit, CulpritCount, DirectoryPath};
 use crate::metrics::{Attainment, DelayCause, Histogram};
+use crate::types::ColdSort as _;
 
 /// An objective such as `ack.max<1s` allows no miss. Its burn rate refers to this part instead.
 const ALLOWANCE_MIN: f64 = 1e-6;
@@ -138,7 +139,7 @@ impl ObjectiveWindow {
             }
         }
         self.culprits.retain(|it| it.requests > 0);
-        self.culprits.sort_by_key(|it| core::cmp::Reverse(it.requests));
+        self.culprits.cold_sort_by_key(|it| core::cmp::Reverse(it.requests));
     }
 
     fn combine(&mut self, other: &Self, combine: fn(u64, u64) -> u64) {

@@ -7,7 +7,7 @@ use super::documents::{GroupLag, HistoryPoint, NodeHistory, ObjectiveFigures, Ob
 use super::{DirectoryPath, ObjectiveWindow};
 use crate::metrics::{Attainment, Histogram};
 use crate::shard::Pulse;
-use crate::types::Now;
+use crate::types::{ColdSort as _, Now};
 
 /// The time between two samples.
 pub(super) const TICK_MILLIS: i64 = 5_000;
@@ -157,7 +157,7 @@ impl History {
     pub(super) fn add_lags(&mut self, at_millis: i64, groups: GroupLags) {
         let known = groups.iter().filter(|(_, lag)| lag.records.is_some());
         let mut kept: Vec<_> = known.map(|(id, lag)| (Arc::clone(id), *lag)).collect();
-        kept.sort_by_key(|(_, lag)| core::cmp::Reverse(lag.records));
+        kept.cold_sort_by_key(|(_, lag)| core::cmp::Reverse(lag.records));
         kept.truncate(GROUPS_KEPT);
         kept.shrink_to_fit();
         self.lags.retain(|(at, _)| (at_millis - HOUR_MILLIS..at_millis).contains(at));

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::config::ThreadSettings;
+use crate::types::ColdSort as _;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Processor {
@@ -68,7 +69,7 @@ impl CpuTopology {
             false => &free,
         };
         let mut chosen = Vec::from_iter(best_first(free).into_iter().cycle().take(shards));
-        chosen.sort_by_key(|it| it.id);
+        chosen.cold_sort_by_key(|it| it.id);
         // Brokers that share a machine would all choose the same processors. A broker therefore
         // pins its shards only if it takes most of the machine.
         let takes_most = !self.has_quota && (free.len() / 2 + 1..=free.len()).contains(&shards);

@@ -7,7 +7,7 @@ use super::{
     SegmentName,
 };
 use crate::log::LeaderEpochs;
-use crate::types::{LeaderEpoch, Offset};
+use crate::types::{ColdSort as _, LeaderEpoch, Offset};
 
 /// The writer of a manifest that an operator has released. Any leader may claim such a manifest.
 pub(super) const NO_WRITER: u64 = 0;
@@ -34,7 +34,7 @@ fn shares_log(segment: SegmentName, local: &LeaderEpochs) -> bool {
 /// Drops the segments that may contradict an earlier leader's, if the `local` log continues only
 /// that earlier leader's log. A second unclean election has then undone the first.
 pub(super) fn drop_disputed(segments: &mut Vec<RemoteSegment>, local: &LeaderEpochs) {
-    segments.sort_by_key(|it| it.name.leader_epoch);
+    segments.cold_sort_by_key(|it| it.name.leader_epoch);
     let mut shared_end = Offset::ZERO;
     segments.retain(|it| {
         let is_shared = shares_log(it.name, local);
@@ -69,7 +69,7 @@ impl Manifest {
     ) -> Vec<RemoteSegment> {
         let mut kept =
             Vec::from_iter(unnamed.iter().copied().filter(|it| it.end_offset > self.end));
-        kept.sort_by_key(|it| (core::cmp::Reverse(it.name.leader_epoch), it.name.base_offset));
+        kept.cold_sort_by_key(|it| (core::cmp::Reverse(it.name.leader_epoch), it.name.base_offset));
         let mut cut = Offset::new(i64::MAX);
         for uploads in kept.chunk_by_mut(|a, b| a.name.leader_epoch == b.name.leader_epoch) {
             let first = uploads[0].name;
@@ -161,7 +161,7 @@ impl Manifest {
     ) -> usize {
         let (before, from) = (self.segments.len(), self.end);
         let mut sorted = unnamed.to_vec();
-        sorted.sort_by_key(|it| {
+        sorted.cold_sort_by_key(|it| {
             (it.name.base_offset.max(self.start), core::cmp::Reverse(it.name.leader_epoch))
         });
         sorted.iter_mut().for_each(|it| {

@@ -20,7 +20,7 @@ use crate::io::{
 };
 use crate::planted::{Bug, planted};
 use crate::record::crc32c;
-use crate::types::Lsn;
+use crate::types::{ColdSort as _, Lsn};
 
 /// Bytes per read. A larger commit is read whole.
 const WINDOW_BYTES: usize = 4 << 20;
@@ -350,7 +350,7 @@ impl Replay {
         let first = self.first_generation();
         let recycled = self.files.extract_if(.., |file| file.identity.generation < first);
         self.result.trimmable.extend(recycled.map(|file| (file.path, 0)));
-        self.files.sort_by_key(|file| file.identity.generation);
+        self.files.cold_sort_by_key(|file| file.identity.generation);
         let Some(oldest) = self.files.first() else { return Ok(self.next_headless()) };
         self.expected = oldest.first_lsn;
         let mut generations = (0..).zip(self.files.iter().map(|file| file.identity.generation));

@@ -15,7 +15,7 @@ use crate::protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
 };
 use crate::record::Batches;
-use crate::types::Offset;
+use crate::types::{ColdSort as _, Offset};
 
 /// The least time between two fetches or two groups.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
@@ -160,8 +160,9 @@ impl Capture {
     pub fn sample(&mut self, is_over: &dyn Fn() -> bool) {
         let samplings = self.topics.iter().map(WatchedTopic::sampling).enumerate();
         let mut samplings: Vec<_> = samplings.filter(|(_, it)| it.offsets > 0).collect();
-        samplings
-            .sort_by_key(|(at, it)| (!self.topics[*at].sample.is_empty(), u64::MAX - it.offsets));
+        samplings.cold_sort_by_key(|(at, it)| {
+            (!self.topics[*at].sample.is_empty(), u64::MAX - it.offsets)
+        });
         for _ in 0..STRETCHES_MAX {
             for (topic, of) in &mut samplings {
                 let stretches = of.offsets.div_ceil(of.stretch);

@@ -16,7 +16,7 @@ use crate::protocol::messages::metadata::{
 };
 use crate::protocol::{Array, ErrorCode, Request};
 use crate::security::connector::Connector;
-use crate::types::{CollectTree as _, Uuid};
+use crate::types::{ColdSort as _, CollectTree as _, Uuid};
 
 /// Default port for an address that has none.
 const PORT: u16 = 9092;
@@ -91,7 +91,7 @@ impl TopicInfo {
                 in_sync_replicas: partition.isr_nodes.iter().collect(),
             })
             .collect();
-        partitions.sort_by_key(|partition| partition.index);
+        partitions.cold_sort_by_key(|partition| partition.index);
         Self {
             name: topic.name.unwrap_or_default().to_owned(),
             id: topic.topic_id,
@@ -346,7 +346,7 @@ impl Cluster {
         let response: MetadataResponse<'_> = answer.decode()?;
         let whole = response.topics.iter().filter(|topic| topic.error_code == 0);
         let mut topics: Vec<TopicInfo> = whole.map(|topic| TopicInfo::of(&topic)).collect();
-        topics.sort_by(|one, other| one.name.cmp(&other.name));
+        topics.cold_sort_by(|one, other| one.name.cmp(&other.name));
         Ok(topics)
     }
 
@@ -397,8 +397,9 @@ impl Cluster {
         loop {
             self.failed.retain(|_, at| at.elapsed() < AVOIDED_FOR);
             let mut addresses: Vec<_> = self.addresses.iter().cloned().enumerate().collect();
-            addresses
-                .sort_by_key(|(_, it)| self.failed.contains_key(it) || self.dropped.contains(it));
+            addresses.cold_sort_by_key(|(_, it)| {
+                self.failed.contains_key(it) || self.dropped.contains(it)
+            });
             let mut failures = Vec::new();
             for (at, address) in addresses {
                 match self.ask_within(&address, limit, i16::MAX, request) {

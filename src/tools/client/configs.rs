@@ -13,7 +13,7 @@ use crate::protocol::messages::incremental_alter_configs::{
     IncrementalAlterConfigsResponse,
 };
 use crate::protocol::{Array, ErrorCode};
-use crate::types::CollectTree as _;
+use crate::types::{ColdSort as _, CollectTree as _};
 
 /// The IncrementalAlterConfigs operation that sets a value.
 const SET: i8 = 0;
@@ -151,7 +151,7 @@ pub fn describe(cluster: &mut Cluster, resource: &Resource) -> Result<Vec<Settin
             no_effect: config.documentation.and_then(|it| Some(it.split_once(NO_EFFECT)?.1.into())),
         }));
     }
-    settings.sort_by(|one, other| one.name.cmp(&other.name));
+    settings.cold_sort_by(|one, other| one.name.cmp(&other.name));
     Ok(settings)
 }
 

@@ -11,6 +11,7 @@ use crate::protocol::messages::streams_group_describe::{
     StreamsGroupDescribeRequest, Subtopology, TaskIds,
 };
 use crate::protocol::{Array, Message as _};
+use crate::types::ColdSort as _;
 
 /// Returns the state and members of a group of any type.
 ///
@@ -143,7 +144,7 @@ fn partitions(
             partitions.extend(of.partitions.iter().map(|index| (topic.to_owned(), index)));
         }
     }
-    partitions.sort();
+    partitions.cold_sort();
     partitions
 }
 

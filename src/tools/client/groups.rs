@@ -19,7 +19,7 @@ use crate::protocol::messages::offset_fetch::{
     OffsetFetchResponse,
 };
 use crate::protocol::{Array, Request};
-use crate::types::Offset;
+use crate::types::{ColdSort as _, Offset};
 
 /// Last version of the group APIs that identifies topics by name rather than by id.
 const NAMES_UNTIL: i16 = 9;
@@ -36,7 +36,7 @@ pub(super) fn named<'a, T>(
     for (name, indexes) in topics.into_iter().map(parts) {
         partitions.extend(indexes.iter().map(|index| (name.to_owned(), index)));
     }
-    partitions.sort();
+    partitions.cold_sort();
     partitions
 }
 
@@ -115,7 +115,7 @@ pub fn list(cluster: &mut Cluster) -> Result<Vec<ListedGroup>, ClientError> {
         }
         Ok(groups)
     })?;
-    groups.sort();
+    groups.cold_sort();
     groups.dedup();
     Ok(groups)
 }

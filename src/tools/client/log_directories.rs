@@ -9,6 +9,7 @@ use crate::protocol::messages::alter_replica_log_dirs::{
 use crate::protocol::messages::describe_log_dirs::{
     DescribeLogDirsRequest, DescribeLogDirsResponse,
 };
+use crate::types::ColdSort as _;
 
 /// KAFKA_STORAGE_ERROR: the directory is missing or has failed.
 const OFFLINE: i16 = 56;
@@ -127,7 +128,7 @@ fn ask(
             })
         });
         let mut replicas: Vec<Replica> = replicas.collect();
-        replicas.sort();
+        replicas.cold_sort();
         directories.push(LogDirectory {
             node,
             path: result.log_dir.to_owned(),

@@ -17,6 +17,7 @@ use crate::protocol::messages::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
 use crate::protocol::{Array, ErrorCode};
+use crate::types::ColdSort as _;
 
 /// Maximum number of partitions per request, because controllers limit the records in one metadata
 /// change.
@@ -67,7 +68,7 @@ pub fn list(cluster: &mut Cluster) -> Result<Vec<ReplicaMove>, ClientError> {
                 });
             }
         }
-        moves.sort_by(|one, other| one.partition.cmp(&other.partition));
+        moves.cold_sort_by(|one, other| one.partition.cmp(&other.partition));
         Ok(moves)
     })
 }

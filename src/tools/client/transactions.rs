@@ -21,7 +21,7 @@ use crate::protocol::messages::write_txn_markers::{
 };
 use crate::protocol::{Array, ErrorCode};
 use crate::record::coordinator_partition;
-use crate::types::{CollectTree as _, Offset, Timestamp};
+use crate::types::{ColdSort as _, CollectTree as _, Offset, Timestamp};
 
 const STATE_TOPIC: &str = "__transaction_state";
 /// Maximum number of ids per DescribeTransactions request. This keeps a request within about 4 MiB
@@ -80,7 +80,7 @@ pub fn list(
         Ok(all)
     })?;
     all.retain(|info| states.is_empty() || states.contains(&info.state.as_str()));
-    all.sort_by(|one, other| one.id.cmp(&other.id));
+    all.cold_sort_by(|one, other| one.id.cmp(&other.id));
     Ok(all)
 }
 
@@ -246,7 +246,7 @@ pub fn open_in(
                 }));
             }
         }
-        open.sort_by_key(|it| (it.partition.1, it.start_offset));
+        open.cold_sort_by_key(|it| (it.partition.1, it.start_offset));
         Ok(open)
     })
 }

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::objective::{Judgement, Objective, TOO_FEW, holds};
 use super::observed::Fault;
 use super::report::{Capacity, Moment, NOT_CONSUMED, Part, Report};
+use crate::types::ColdSort as _;
 use crate::verdict::Verdict;
 
 /// A rate is not held if a smaller share is acknowledged in time, and records queue for long.
@@ -92,7 +93,7 @@ impl Report {
         // The rates of a single load are rounded.
         let held = capacity.records_per_second.unwrap_or(-1.0);
         let mut bounds: Vec<&Part> = bounds.filter(|it| rate(it) > held + 0.5).collect();
-        bounds.sort_by(|one, other| rate(one).total_cmp(&rate(other)));
+        bounds.cold_sort_by(|one, other| rate(one).total_cmp(&rate(other)));
         if self.parts.iter().any(|it| (rate(it) - held).abs() <= 0.5 && it.throttled_seconds > 0.0)
         {
             found.add(

@@ -14,7 +14,7 @@ use crate::protocol::messages::fetch::{
 };
 use crate::protocol::{Array, ErrorCode, Writer, write_request};
 use crate::record::{Batch, Batches, Codec};
-use crate::types::{Instant, Offset};
+use crate::types::{ColdSort as _, Instant, Offset};
 
 pub(super) const RETRY_AFTER: Duration = Duration::from_millis(100);
 
@@ -103,7 +103,7 @@ impl Consumer {
             is_lost: false,
         };
         self.partitions = partitions.map(reading).collect();
-        self.partitions.sort_by_key(|reading| reading.partition);
+        self.partitions.cold_sort_by_key(|reading| reading.partition);
         for node in &mut self.nodes {
             (node.epoch, node.is_outdated) = (0, true);
         }

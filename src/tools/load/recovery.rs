@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::types::ColdSort as _;
+
 /// A wait is unusual above this multiple of a calm second's longest wait, plus the margin.
 const FACTOR: f64 = 3.0;
 const MARGIN_SECONDS: f64 = 0.05;
@@ -47,7 +49,7 @@ pub(super) fn include(periods: &mut Vec<Wait>, mut new: Wait) {
         is_apart
     });
     if periods.len() >= KEPT_MAX {
-        periods.sort_by(|one, other| (other.1 - other.0).total_cmp(&(one.1 - one.0)));
+        periods.cold_sort_by(|one, other| (other.1 - other.0).total_cmp(&(one.1 - one.0)));
         periods.pop();
     }
     periods.push(new);

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use super::observed::Amount;
 use super::recovery::include;
 use super::report::{Asked, BrokerCause, Distribution, GroupFigures, Moment, Part, Throughput};
+use crate::types::ColdSort as _;
 
 fn add_count(sum: &mut u64, more: u64) {
     *sum = sum.saturating_add(more);
@@ -49,7 +50,7 @@ impl Amount {
 fn add_cells(sum: (&mut Vec<(f64, u64)>, &mut [f64; 3]), more: (&[(f64, u64)], [f64; 3])) {
     let (cells, quantiles) = sum;
     cells.extend_from_slice(more.0);
-    cells.sort_by(|one, other| one.0.total_cmp(&other.0));
+    cells.cold_sort_by(|one, other| one.0.total_cmp(&other.0));
     cells.dedup_by(|later, earlier| {
         let is_same = later.0 < earlier.0 * 1.01;
         add_count(&mut earlier.1, if is_same { later.1 } else { 0 });
@@ -183,7 +184,7 @@ impl Part {
             Some(same) => add_count(&mut same.requests, cause.requests),
             None => self.causes.push(cause.clone()),
         }
-        self.causes.sort_by_key(|it| core::cmp::Reverse(it.requests));
+        self.causes.cold_sort_by_key(|it| core::cmp::Reverse(it.requests));
     }
 
     fn add_timeline(&mut self, other: &[Moment]) {

@@ -3,6 +3,7 @@
 mod address;
 mod client_fault;
 mod cluster_id;
+mod cold_sort;
 mod ids;
 mod offsets;
 mod principal;
@@ -13,6 +14,7 @@ mod uuid;
 pub use address::Address;
 pub use client_fault::ClientFault;
 pub use cluster_id::ClusterId;
+pub use cold_sort::ColdSort;
 pub use ids::{
     BrokerEpoch, ConnectionId, LeaderEpoch, NodeId, PartitionIndex, ProducerEpoch, ProducerId,
     ShardId, TopicPartition,

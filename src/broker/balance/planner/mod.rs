@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::{BalanceConfig, ShardLoad, WHOLE, gathering_shard};
-use crate::types::{Instant, ShardId, TopicPartition};
+use crate::types::{ColdSort as _, Instant, ShardId, TopicPartition};
 
 /// Limits on the summed loads of shards whose partitions are packed onto one shard. Packing saves
 /// work, so the resulting load is far below the sum and does not overload that shard.
@@ -66,7 +66,7 @@ impl TransferOrder {
         let mut left =
             (u128::from(total) * u128::from(self.share * 6 / 5) / u128::from(WHOLE)) as u64;
         let mut wanted = (u128::from(total) * u128::from(self.share) / u128::from(WHOLE)) as u64;
-        busy.sort_unstable_by_key(|(id, usage)| (Reverse(*usage), *id));
+        busy.cold_sort_by_key(|(id, usage)| (Reverse(*usage), *id));
         busy.retain(|(id, usage)| {
             let goes = *usage <= left && usage / 2 <= wanted && may_go(*id);
             if goes {
@@ -263,12 +263,12 @@ impl Planner {
         let is_source = |it: &usize| loads[*it].is_hot && loads[*it].busy_partitions > 1;
         let mut sources: Vec<usize> = (0..loads.len()).filter(is_source).collect();
         sources.retain(|it| self.may_give(now, *it));
-        sources.sort_by_key(|it| Reverse(loads[*it].pressure()));
+        sources.cold_sort_by_key(|it| Reverse(loads[*it].pressure()));
         let is_target = |it: &usize| {
             !loads[*it].is_hot && now >= self.shards[*it].settles_at && self.may_take(now, *it)
         };
         let mut targets: Vec<usize> = (0..loads.len()).filter(is_target).collect();
-        targets.sort_by_key(|it| loads[*it].pressure());
+        targets.cold_sort_by_key(|it| loads[*it].pressure());
         for (rank, source) in sources.iter().enumerate() {
             let load = &loads[*source];
             let wanted = match load.cpu >= SATURATED_CPU {
@@ -279,7 +279,7 @@ impl Planner {
             };
             let is_below = |it: &&usize| loads[**it].pressure() + PRESSURE_GAP <= load.pressure();
             let mut chosen: Vec<usize> = targets.iter().take_while(is_below).copied().collect();
-            chosen.sort_by_key(|it| self.are_apart(*source, *it));
+            chosen.cold_sort_by_key(|it| self.are_apart(*source, *it));
             chosen.truncate(wanted);
             targets.retain(|it| !chosen.contains(it));
             self.level(*source, &chosen, loads);
@@ -342,7 +342,7 @@ impl Planner {
         fits: impl Fn(&ShardLoad) -> bool,
     ) -> Vec<(Vec<usize>, ShardLoad)> {
         let mut steady: Vec<usize> = (0..loads.len()).filter(|it| loads[*it].is_steady).collect();
-        steady.sort_by_key(|it| Reverse((loads[*it].busy_partitions, loads[*it].cpu)));
+        steady.cold_sort_by_key(|it| Reverse((loads[*it].busy_partitions, loads[*it].cpu)));
         if let Some(gathering) = gathering_shard(loads.len() as u16).map(ShardId::index)
             && steady.iter().any(|it| *it == gathering || loads[*it].has_disk_shortage)
         {
@@ -360,7 +360,7 @@ impl Planner {
         // On a disk at its limit, partitions come to rest only if most logs pause together. A shard
         // that backs off therefore still joins the transfer of others.
         let only_joins = |it: usize| loads[it].has_disk_shortage && !self.may_give(now, it);
-        steady.get_mut(1..).unwrap_or_default().sort_by_key(|it| only_joins(*it));
+        steady.get_mut(1..).unwrap_or_default().cold_sort_by_key(|it| only_joins(*it));
         let mut groups: Vec<(Vec<usize>, ShardLoad)> = Vec::new();
         for shard in steady {
             let has_room = |(shards, sum): &&mut (Vec<usize>, ShardLoad)| {

@@ -14,7 +14,7 @@ use crate::planted::{Bug, planted};
 use crate::prng::Prng;
 use crate::store::Sources;
 use crate::trace::Event;
-use crate::types::{CollectTree as _, Now, ShardId, Uuid};
+use crate::types::{ColdSort as _, CollectTree as _, Now, ShardId, Uuid};
 use crate::wal::{Replayed, ReplayedEntry};
 
 /// Maximum ids of deleted topics that a start keeps for tiered storage.
@@ -108,7 +108,7 @@ impl Boot {
             });
             decoded.push(entry?);
         }
-        decoded.sort_by_key(|entry| entry.at.index);
+        decoded.cold_sort_by_key(|entry| entry.at.index);
         for entry in decoded {
             if entry.at.index > image.at.index {
                 image = image.apply(&entry).map_err(|error| {

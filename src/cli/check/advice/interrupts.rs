@@ -6,6 +6,7 @@ use super::{KernelChange, TuningAdvice, TuningArea, set};
 use crate::cli::check::host::interrupts::InterruptSource;
 use crate::cli::check::host::{HostFacts, HostProcessors, ProcessorSet};
 use crate::cli::units;
+use crate::types::ColdSort as _;
 
 const AREA: TuningArea = TuningArea::Interrupts;
 
@@ -87,7 +88,7 @@ fn spread(
     load: &mut BTreeMap<u16, usize>,
 ) -> Vec<KernelChange> {
     let mut targets = Vec::from_iter(targets(source, processors));
-    targets.sort_by_key(|it| (load.get(it).copied(), processors.siblings.contains(it)));
+    targets.cold_sort_by_key(|it| (load.get(it).copied(), processors.siblings.contains(it)));
     let changes = source.queues.iter().zip(targets.iter().cycle()).map(|(queue, processor)| {
         *load.entry(*processor).or_default() += 1;
         set(&queue.affinity, processor)

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use self::block::DirectoryDisks;
 use self::interrupts::InterruptSource;
 use super::NodeNeeds;
+use crate::types::ColdSort as _;
 
 pub(super) type ProcessorSet = BTreeSet<u16>;
 
@@ -143,7 +144,7 @@ fn text(path: &Path) -> Option<String> {
 fn children(directory: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let mut paths: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
-    paths.sort();
+    paths.cold_sort();
     paths
 }
 

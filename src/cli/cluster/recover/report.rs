@@ -5,7 +5,7 @@ use crate::cli::json::Json;
 use crate::cli::{timestamp, units};
 use crate::consensus::SurvivingLog;
 use crate::metadata::Image;
-use crate::types::NodeId;
+use crate::types::{ColdSort as _, NodeId};
 
 /// Maximum number of partitions in the text output. The JSON output lists all.
 const SHOWN_MAX: usize = 20;
@@ -54,7 +54,7 @@ impl RecoveryReport<'_> {
     /// first.
     fn partitions_at_risk(&self, ids: fn(&[NodeId]) -> Json) -> Vec<Json> {
         let mut topics: Vec<_> = self.image.topics().collect();
-        topics.sort_by_key(|topic| topic.name.starts_with("__"));
+        topics.cold_sort_by_key(|topic| topic.name.starts_with("__"));
         let states = topics.into_iter().flat_map(|topic| topic.states().map(move |it| (topic, it)));
         let rows = states.filter_map(|(topic, (id, state))| {
             let complete = state.complete_replicas();

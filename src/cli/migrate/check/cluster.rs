@@ -13,6 +13,7 @@ use crate::config::{OBJECTIVES, SCHEMA_VALIDATION, asks_for_tiering};
 use crate::insight::doctor::some_of;
 use crate::metadata::{METADATA_VERSION, metadata_level};
 use crate::migration::{Objections, Obstacle, ObstacleKind, features_beyond_millstream};
+use crate::types::ColdSort as _;
 
 const AS_SUPER_USER: &str =
     "run this command as a super user, or check each node once it is stopped";
@@ -95,7 +96,7 @@ fn judge_settings(
         .extend(unread.map(|it| unchecked(format!("the settings of {it} were not checked"))));
     // Each node reports the settings for all brokers.
     for list in [&mut found.obstacles, &mut found.warnings] {
-        list.sort();
+        list.cold_sort();
         list.dedup();
     }
     Ok(found)

@@ -7,6 +7,7 @@ use super::{Diagnosis, Evidence, some_of};
 use crate::client::reassignments::RATES;
 use crate::insight::overview::{Ailment, NodeProblem, Overview, Remedy};
 use crate::insight::units;
+use crate::types::ColdSort as _;
 
 pub(super) fn check(evidence: &Evidence) -> Vec<Diagnosis> {
     let overview = &evidence.overview;
@@ -91,7 +92,7 @@ fn partitions(overview: &Overview) -> Vec<Diagnosis> {
             ),
         };
         let mut places: Vec<_> = ailing.iter().map(|(_, place)| place).collect();
-        places.sort_by_key(|(topic, _)| topic.starts_with("__"));
+        places.cold_sort_by_key(|(topic, _)| topic.starts_with("__"));
         let names = some_of(places.into_iter().map(|(topic, index)| format!("{topic}-{index}")));
         let (count, state) = (units::count(ailing.len() as u64, "partition"), ailing[0].0.name());
         severity.of("partitions", format!("{count} {state}, so {effect}: {names}"), remedy)

@@ -8,6 +8,7 @@ use crate::config::{MirrorState, MirrorStop, StopCause};
 use crate::insight::doctor::Severity::{Problem, Warning};
 use crate::insight::doctor::{Diagnosis, Severity, some_of};
 use crate::insight::units;
+use crate::types::ColdSort as _;
 
 const LAG_WARNING: Duration = Duration::from_secs(60);
 /// A longer lag is a problem, unless the source answers.
@@ -31,7 +32,7 @@ impl MirrorStatus {
              --source or --source-config"
         );
         all.extend(self.problems.iter().map(|it| self.found(Warning, "mirrors", it, &remedy)));
-        all.sort_by_key(|it| it.severity);
+        all.cold_sort_by_key(|it| it.severity);
         all
     }
 

@@ -7,13 +7,14 @@ use crate::client::configs::{self, Resource, Setting};
 use crate::client::{self, Cluster};
 use crate::insight::doctor::without_url_secrets;
 use crate::protocol::ErrorCode;
+use crate::types::ColdSort as _;
 use crate::web::document::Document;
 use crate::web::failure::ApiError;
 
 pub(super) fn settings(cluster: &mut Cluster, resource: &Resource) -> Result<Document, ApiError> {
     let mut settings = configs::describe(cluster, resource)?;
     let is_default = |it: &Setting| it.source_name() == "default";
-    settings.sort_by_key(|it| (!it.is_own(resource), is_default(it)));
+    settings.cold_sort_by_key(|it| (!it.is_own(resource), is_default(it)));
     let changed = settings.partition_point(|it| !is_default(it));
     let rows = settings.iter().map(|it| {
         let value = if it.is_sensitive {

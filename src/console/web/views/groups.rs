@@ -10,6 +10,7 @@ use crate::client::{self, Cluster, share_groups, visibility};
 use crate::insight::positions::{self, Position};
 use crate::insight::timestamp;
 use crate::runtime::{FigureQuery, GroupFigures, GroupLag};
+use crate::types::ColdSort as _;
 use crate::web::document::{Document, exact};
 use crate::web::failure::ApiError;
 
@@ -100,7 +101,7 @@ pub(super) fn one(cluster: &mut Cluster, id: &str) -> Result<Document, ApiError>
     let lags: BTreeMap<i64, GroupLag> =
         nodes.answers.iter().flat_map(|(_, it)| it.lags.iter().copied()).collect();
     let mut rebalances: Vec<_> = nodes.answers.iter().flat_map(|(_, it)| &it.rebalances).collect();
-    rebalances.sort_by_key(|it| core::cmp::Reverse(it.at_millis));
+    rebalances.cold_sort_by_key(|it| core::cmp::Reverse(it.at_millis));
     let owners: BTreeMap<_, _> = group
         .members
         .iter()
@@ -157,7 +158,7 @@ pub(super) fn one(cluster: &mut Cluster, id: &str) -> Result<Document, ApiError>
 
 pub(super) fn transactions(cluster: &mut Cluster) -> Result<Document, ApiError> {
     let (mut all, now) = (client::transactions::list(cluster, &[], &[])?, timestamp::now().get());
-    all.sort_by_key(|it| it.open_since.map_or(i64::MAX, |since| since.get()));
+    all.cold_sort_by_key(|it| it.open_since.map_or(i64::MAX, |since| since.get()));
     let rows = all.iter().map(|it| {
         let names = it
             .partitions

@@ -9,6 +9,7 @@ use crate::insight::objectives::{ClusterObjectives, DelayShare, doubt, is_burnin
 use crate::insight::{figures, timestamp};
 use crate::metrics::Histogram;
 use crate::runtime::{FigureQuery, HistoryPoint, NodeHistory, Status};
+use crate::types::ColdSort as _;
 use crate::web::document::Document;
 use crate::web::failure::ApiError;
 
@@ -138,7 +139,7 @@ pub(super) fn slow_requests(cluster: &mut Cluster) -> Result<Document, ApiError>
         .iter()
         .flat_map(|(node, it)| it.slow.iter().map(move |it| (*node, it)))
         .collect();
-    slow.sort_by_key(|(_, it)| core::cmp::Reverse(it.own_nanos()));
+    slow.cold_sort_by_key(|(_, it)| core::cmp::Reverse(it.own_nanos()));
     let rows = slow.into_iter().map(|(node, it)| {
         let name = |stage| {
             if stage == "commit" && it.during_checkpoint {

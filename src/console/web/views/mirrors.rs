@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use crate::client::Cluster;
 use crate::insight::mirrors::{MirrorLag, MirrorStatus};
 use crate::insight::timestamp;
+use crate::types::ColdSort as _;
 use crate::web::document::{Document, exact};
 use crate::web::failure::ApiError;
 
@@ -103,7 +104,7 @@ fn partition_rows(status: &MirrorStatus) -> impl Iterator<Item = [Value; 9]> {
     let all = topics
         .flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it, topic.lag_of(it))));
     let mut all = Vec::from_iter(all);
-    all.sort_by_key(|(_, it, lag)| {
+    all.cold_sort_by_key(|(_, it, lag)| {
         (it.stop.is_none(), lag.records.is_some(), Reverse(lag.known_records))
     });
     all.into_iter().map(|(topic, it, lag)| {

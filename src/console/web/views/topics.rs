@@ -9,6 +9,7 @@ use crate::client::{Cluster, PartitionInfo, TopicInfo, visibility};
 use crate::insight::{figures, positions, timestamp};
 use crate::metrics::Histogram;
 use crate::runtime::{FigureQuery, TopicFigures, TopicLoad};
+use crate::types::ColdSort as _;
 use crate::web::document::{Document, exact};
 use crate::web::failure::ApiError;
 
@@ -25,7 +26,7 @@ fn state(partitions: &[PartitionInfo]) -> &'static str {
 
 pub(super) fn list(cluster: &mut Cluster) -> Result<Document, ApiError> {
     let mut topics = cluster.topics()?;
-    topics.sort_by_key(|it| it.is_internal);
+    topics.cold_sort_by_key(|it| it.is_internal);
     let mut nodes = optional_figures::<BTreeMap<String, TopicLoad>>(cluster, &FigureQuery::Topics);
     nodes.gaps.extend(visibility::topic_gap(cluster)?.map(|gap| gap.to_string()));
     let rows = topics.iter().map(|topic| {

@@ -7,6 +7,7 @@ use crate::metadata::{
     METADATA_VERSION, MetadataRecord, NO_LEADER, resource_type,
 };
 use crate::planted::{Bug, planted};
+use crate::types::ColdSort as _;
 
 impl Image {
     /// The record values that rebuild this cluster image from an empty one.
@@ -24,7 +25,7 @@ impl Image {
             _ => true,
         });
         // Kafka needs `metadata.version` before any other record.
-        records.sort_by_key(|record| match record {
+        records.cold_sort_by_key(|record| match record {
             MetadataRecord::Feature { name, .. } => u8::from(name != METADATA_VERSION),
             _ => 2,
         });

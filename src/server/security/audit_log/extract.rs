@@ -11,6 +11,7 @@ use std::io::{self, BufRead as _, BufReader, BufWriter, Seek as _, Write as _};
 use serde::Deserialize;
 
 use super::files::open_private;
+use crate::types::ColdSort as _;
 
 /// The length of a time in RFC 3339 up to its minute.
 const MINUTE_BYTES: usize = "2026-01-31T12:00".len();
@@ -63,7 +64,7 @@ pub(super) fn thin(path: &str, bytes_max: u64) -> io::Result<()> {
 fn by_priority(lines: &[MeasuredLine], ordinary_depth: usize) -> impl Iterator<Item = usize> {
     let key = |index: &usize| (lines[*index].source, lines[*index].minute);
     let mut indexes = Vec::from_iter(0..lines.len());
-    indexes.sort_by_key(key);
+    indexes.cold_sort_by_key(key);
     let mut ordered = Vec::new();
     for burst in indexes.chunk_by(|one, other| key(one) == key(other)) {
         let depth = |at: usize| at.min(burst.len() - 1 - at).saturating_sub(ordinary_depth);

@@ -13,7 +13,7 @@ use crate::planted::{Bug, planted};
 use crate::store::output::Outputs;
 use crate::store::table::PartitionTable;
 use crate::store::{Owner, PartitionSource, StoreConfig, StoreFault};
-use crate::types::{Lsn, PartitionSequence};
+use crate::types::{ColdSort as _, Lsn, PartitionSequence};
 use crate::wal::{Archive, ArchivedEntry, EntryKind, EntryMeta, ReplayedEntry};
 
 const TOKEN_ARCHIVE: u32 = 0;
@@ -66,7 +66,7 @@ impl Kept {
             let EntryMeta { sequence, kind, segment_base_offset, position, .. } = it.meta;
             (sequence, kind as u8, segment_base_offset, position, it.payload.len())
         };
-        source.entries.sort_by_key(place);
+        source.entries.cold_sort_by_key(place);
         source.entries.dedup_by_key(|it| place(it));
         self.records.extend(source.record_bytes);
         self.entries.extend(

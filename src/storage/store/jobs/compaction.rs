@@ -17,7 +17,7 @@ use crate::store::output::{JobOutput, Outputs};
 use crate::store::table::{Claim, PartitionTable};
 use crate::store::{Owner, StoreConfig, StoreEvent};
 use crate::trace::Event;
-use crate::types::{Instant, Now, Offset, Timestamp, TopicPartition};
+use crate::types::{ColdSort as _, Instant, Now, Offset, Timestamp, TopicPartition};
 
 /// The compaction key map may use 1/8 of the memory for in-memory tails, so that a small broker
 /// stays small.
@@ -329,7 +329,7 @@ impl Compactor {
                 dirty.push((key, slot));
             }
         }
-        dirty.sort_by(|(a, _), (b, _)| b.partial_cmp(a).expect("ratios are numbers"));
+        dirty.cold_sort_by(|(a, _), (b, _)| b.partial_cmp(a).expect("ratios are numbers"));
         dirty.into_iter().map(|(_, slot)| slot).collect()
     }
 

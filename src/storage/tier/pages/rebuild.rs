@@ -5,7 +5,7 @@ use core::ops::Range;
 
 use super::walk::{PageFolder, PagedContent};
 use crate::tier::{BucketError, FolderSurvey, Manifest, RemoteSegment};
-use crate::types::{Offset, Timestamp};
+use crate::types::{ColdSort as _, Offset, Timestamp};
 
 /// Makes one flat manifest of a root and the content of its pages.
 pub(super) fn join(
@@ -35,10 +35,10 @@ pub(super) fn join(
         gaps.extend(between.map(|(start, end)| (start..end, *largest_timestamp)));
         whole.segments.extend(found);
     }
-    whole.segments.sort_by_key(|it| it.end_offset);
+    whole.segments.cold_sort_by_key(|it| it.end_offset);
     let fillers = fill(&whole, &gaps, bytes);
     whole.segments.extend(fillers);
-    whole.segments.sort_by_key(|it| it.end_offset);
+    whole.segments.cold_sort_by_key(|it| it.end_offset);
     // The choice between overlapping segments proves nothing, so the others must not become garbage.
     let is_doubtful = |it: &&RemoteSegment| {
         lost.iter().any(|(lost, _)| it.name.base_offset < lost.end && it.end_offset > lost.start)
@@ -55,7 +55,7 @@ fn chain(unnamed: &[RemoteSegment], offsets: &Range<Offset>) -> Vec<RemoteSegmen
     let (mut sorted, mut chain) = (unnamed.to_vec(), Vec::<RemoteSegment>::new());
     let from = |it: &RemoteSegment| it.name.base_offset.max(offsets.start);
     sorted.retain(|it| from(it) < it.end_offset.min(offsets.end));
-    sorted.sort_by_key(|it| (from(it), Reverse((it.name.leader_epoch, it.end_offset))));
+    sorted.cold_sort_by_key(|it| (from(it), Reverse((it.name.leader_epoch, it.end_offset))));
     sorted.dedup_by_key(|it| from(it));
     for segment in sorted {
         if let Some(last) = chain.last_mut().filter(|it| it.end_offset > from(&segment)) {

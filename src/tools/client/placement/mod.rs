@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use self::weights::PartitionWeights;
 use super::TopicInfo;
 use super::reassignments::ReplicaMove;
+use crate::types::ColdSort as _;
 
 /// The constraints that a placement plan must satisfy.
 #[derive(Clone, Debug, Default)]
@@ -134,7 +135,7 @@ impl PlacementGoal {
             let mut own = BrokerCounts::of(moves.iter().flat_map(|it| &it.to));
             for ReplicaMove { to, .. } in moves {
                 let mut places: Vec<usize> = (0..to.len()).collect();
-                places.sort_by_key(|at| -load.get(to[*at]));
+                places.cold_sort_by_key(|at| -load.get(to[*at]));
                 for at in places {
                     let mut others = to.clone();
                     let old = others.remove(at);

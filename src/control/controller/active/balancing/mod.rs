@@ -22,7 +22,7 @@ use crate::metadata::{Image, NO_LEADER, resource_type};
 use crate::prng::Prng;
 use crate::spread::{Duty, TOLERANCE_DIVISOR};
 use crate::trace::Event;
-use crate::types::{BrokerEpoch, CollectTree as _, Instant, NodeId, TopicPartition};
+use crate::types::{BrokerEpoch, ColdSort as _, CollectTree as _, Instant, NodeId, TopicPartition};
 
 /// Limit on the pending moves of the whole cluster.
 const MOVES_MAX: usize = 100;
@@ -156,7 +156,8 @@ impl Planning {
         if affected.is_empty() {
             return false;
         }
-        affected.sort_by_key(|(_, state)| (!state.is_reassigning(), state.in_sync_replicas.len()));
+        affected
+            .cold_sort_by_key(|(_, state)| (!state.is_reassigning(), state.in_sync_replicas.len()));
         let (mut totals, mut is_waiting) = (survey.totals(Duty::Replica), false);
         // Replacements have a capacity of their own, so that no other move can hold them up.
         let mut pending = survey.replacements(dead);

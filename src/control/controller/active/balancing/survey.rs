@@ -11,7 +11,7 @@ use crate::metadata::{Image, NO_LEADER, PartitionState};
 use crate::planted::{Bug, planted};
 use crate::prng::Prng;
 use crate::spread::{Duty, SpreadTerms, WeighedReplicas, is_within, rack_mates};
-use crate::types::{CollectTree as _, NodeId, TopicPartition, Uuid};
+use crate::types::{ColdSort as _, CollectTree as _, NodeId, TopicPartition, Uuid};
 
 /// Limits on one plan, which is made on a core that also serves clients. A large cluster needs
 /// several plans.
@@ -297,7 +297,7 @@ impl<'a> Survey<'a> {
         }
         if is_sample {
             // Half are the heaviest, which close a gap soonest. Chance picks the others.
-            movable.sort_by_key(|at| core::cmp::Reverse(planned[*at].weight));
+            movable.cold_sort_by_key(|at| core::cmp::Reverse(planned[*at].weight));
             for at in PLANNED_PARTITIONS_MAX / 2..PLANNED_PARTITIONS_MAX {
                 let chosen = at + prng.below((movable.len() - at) as u64) as usize;
                 movable.swap(at, chosen);

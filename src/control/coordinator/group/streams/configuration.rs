@@ -8,7 +8,7 @@ use super::topology::{InternalTopic, Subtopology, Topology};
 use super::{StreamsStatus, TaskId};
 use crate::coordinator::group::{GroupError, Refused};
 use crate::metadata::Image;
-use crate::types::CollectTree as _;
+use crate::types::{ColdSort as _, CollectTree as _};
 
 /// Maximum topic names listed in a status message.
 const NAMES_SHOWN: usize = 3;
@@ -233,7 +233,7 @@ impl<'a> Numbers<'a> {
             )));
         }
         // Two subtopologies may use the same topic.
-        configuration.missing.sort_by(|one, other| one.name.cmp(&other.name));
+        configuration.missing.cold_sort_by(|one, other| one.name.cmp(&other.name));
         configuration.missing.dedup_by(|one, other| one.name == other.name);
         if !configuration.missing.is_empty() {
             let names = configuration.missing.iter().map(|topic| &topic.name).collect_tree();

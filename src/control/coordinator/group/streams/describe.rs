@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::{Configuration, DescribedStreamsGroup, DescribedStreamsMember, StreamsGroup, Topology};
 use crate::coordinator::group::GroupState;
 use crate::metadata::Image;
+use crate::types::ColdSort as _;
 
 impl StreamsGroup {
     pub(crate) fn state(&self) -> GroupState {
@@ -49,10 +50,10 @@ fn numbered(topology: &Arc<Topology>, image: &Image) -> Topology {
     let configuration = Configuration::of(topology, image).unwrap_or_default();
     let mut topology = (**topology).clone();
     for subtopology in topology.subtopologies.values_mut() {
-        subtopology.sources.sort();
-        subtopology.repartition_sinks.sort();
+        subtopology.sources.cold_sort();
+        subtopology.repartition_sinks.cold_sort();
         for topics in [&mut subtopology.repartition_sources, &mut subtopology.changelogs] {
-            topics.sort_by(|one, other| one.name.cmp(&other.name));
+            topics.cold_sort_by(|one, other| one.name.cmp(&other.name));
             for topic in topics.iter_mut().filter(|_| configuration.is_ready()) {
                 let partitions = configuration.partitions.get(&topic.name).copied();
                 topic.partitions = partitions.unwrap_or(topic.partitions);

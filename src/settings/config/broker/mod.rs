@@ -56,7 +56,7 @@ use super::mirror::MirrorSettings;
 use super::providers::{Nowhere, Surroundings};
 use super::reader::{self, Reader};
 use super::topic::TopicSettings;
-use crate::types::NodeId;
+use crate::types::{ColdSort as _, NodeId};
 
 /// Defaults and permissions for creating and deleting topics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -164,7 +164,7 @@ impl BrokerSettings {
         }
         notices.extend(settings.open_admin_port());
         let key = |notice: &Notice| (matches!(notice, Notice::Doubtful(_)), notice.place().clone());
-        notices.sort_by_key(key);
+        notices.cold_sort_by_key(key);
         Ok(Resolved { settings, notices })
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::error::{Notice, SettingError};
 use super::reader::Reader;
-use crate::types::Address;
+use crate::types::{Address, ColdSort as _};
 
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 const CONTROLLERS: &str = "controller.listener.names";
@@ -166,7 +166,7 @@ pub(super) fn listeners(
         return Err(reader.refuse_pair("listeners", CONTROLLERS, problem));
     }
     let names = protocols.controllers.clone();
-    for_controller.sort_by_key(|it| names.iter().position(|name| *name == it.endpoint.name));
+    for_controller.cold_sort_by_key(|it| names.iter().position(|name| *name == it.endpoint.name));
     Ok(Listeners {
         for_clients: listeners,
         for_controller,

@@ -14,6 +14,7 @@ use crate::config::providers::{Provided, Providers, Surroundings};
 use crate::config::reader::{self, Reader};
 use crate::config::secrecy::{self, shown_argument, shown_name};
 use crate::config::typing;
+use crate::types::ColdSort as _;
 
 /// Lower bound of the default `memory.bytes`, which is a quarter of the machine's memory. It is the
 /// setting's smallest value: a machine that has no room for it cannot run a broker.
@@ -101,7 +102,7 @@ impl Sources<'_> {
             }
         }
         if !errors.is_empty() {
-            errors.sort_by(|one, other| one.place.cmp(&other.place));
+            errors.cold_sort_by(|one, other| one.place.cmp(&other.place));
             return Err(SettingErrors(errors));
         }
         let computed = self.computed(&given);
