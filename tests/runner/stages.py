@@ -12,11 +12,12 @@ from lanes import Lane, Run, Stage, Timing, against, say
 from rust_tests import TARGET
 
 MANUAL = Path(__file__).resolve().parents[2] / "docs" / "testing.md"
-# The manual's row for a whole run.
-WHOLE = "all"
+# The manual's rows for whole runs.
+GATE_ROW, ALL_ROW = "gate", "all"
 
 MKFS = ("mkfs.ext4", "mkfs.xfs", "mkfs.btrfs")
 RUST_TESTS = "python3 -B tests/runner/rust_tests.py"
+PLANT = '"$TARGET/debug/examples/simulation" --planted'
 CLIPPY = "cargo clippy --workspace --locked --all-features"
 # The modules of tests/library that ask the classes of Kafka and Avro.
 ORACLES = (
@@ -24,23 +25,36 @@ ORACLES = (
     "record::kafka::", "schemas::avro::",
 )
 FOREGROUND, BACKGROUND = Lane.FOREGROUND, Lane.BACKGROUND
-INSTALLED, BUILT, RUST = ("release", "install"), ("release", "build"), ("unit", "process")
+INSTALLED, BUILT, RUST = ("release", "install", "install_more"), ("release", "build"), ("unit", "process")
+# The stages that compile or install in the foreground.
+PREPARED = (*INSTALLED, "build")
 NAMESPACES = "create network namespaces"
 
-# A stage stands after its needs.
+# The real clients and clusters of the gate touch each feature once.
+GATE_CLIENTS = """
+    matrix.java matrix.confluent kill.franz_go groups.confluent-classic groups.confluent-consumer groups.share
+    pipelines.streams transactions.java exactly_once.connect security
+"""
+GATE_CLUSTERS = """
+    kills partitions power_cuts founding full_disk failed_directory reassignment rolling_restart tiered_storage
+    serializers mirror_manual kafka_broker all_transactions
+"""
+
+# A stage stands after those that it waits for.
 USUAL = [
     # It runs alone, because its tests have stages at idle priority.
     Stage("runner", FOREGROUND, """
         # Most users have only the system's Python.
         PATH=/usr/bin:$PATH python3 -B -m unittest discover --start-directory tests/runner
-    """),
+    """, programs=("git",)),
     Stage("format", FOREGROUND, "cargo fmt --all --check", after=("runner",)),
     Stage("tidy", FOREGROUND, "cargo test --locked --package millstream-tidy", after=("runner",)),
     Stage("release", FOREGROUND, 'cargo install --locked --path . --root "$TARGET/install"', after=("tidy",)),
     Stage("lints", FOREGROUND, "tests/lint/run; tests/lint/rejects", after=("tidy",),
           programs=("python3", "shellcheck", "node", "npm", "git")),
-    Stage("install", FOREGROUND, "tests/chaos/install; tests/packaging/install", after=("tidy",),
+    Stage("install", FOREGROUND, "tests/chaos/install --gate", after=("tidy",),
           root_for="install the clients' packages"),
+    Stage("install_more", FOREGROUND, "tests/chaos/install; tests/packaging/install", ("install",)),
     Stage("build", FOREGROUND, f"{RUST_TESTS} build", after=("tidy",)),
 
     # They begin after the foreground's builds, which would wait for the locks of an idle cargo.
@@ -48,23 +62,32 @@ USUAL = [
         {CLIPPY} --all-targets -- -D warnings
         # The pattern adds the targets that have `test = false`.
         {CLIPPY} --test '*' -- -D warnings
-    """, after=(*BUILT, "install")),
-    Stage("simulation", BACKGROUND, "tests/simulate --ci", after=(*BUILT, "install")),
+    """, after=PREPARED),
+    Stage("some_seeds", BACKGROUND, f"""
+        tests/simulate --gate
+        {PLANT} gate
+    """, ("build",), PREPARED),
+    Stage("simulation", BACKGROUND, "tests/simulate --all", after=PREPARED),
     Stage("instructions", BACKGROUND, "tests/instructions/run", after=(*BUILT, "clippy"), programs=("valgrind",),
           counts_instructions=True),
-    Stage("some_planted", BACKGROUND, '"$TARGET/debug/examples/simulation" --planted ci', ("build",), ("clippy",)),
+    Stage("some_planted", BACKGROUND, f"{PLANT} tenth", ("build",), ("clippy",)),
     Stage("fuzz", BACKGROUND, f"FUZZ_ROUNDS=50000 {RUST_TESTS} run fuzz", ("build",), ("clippy",)),
     Stage("oracles", BACKGROUND, f"{RUST_TESTS} run library {' '.join(ORACLES)}", ("build",), ("clippy", "install"),
           programs=("javac", "mvn")),
 
     # The threads are limited, because the brokers of an ordinary user share one limit of locked memory.
     Stage("unit", FOREGROUND, f"""
-        {RUST_TESTS} run $UNPRIVILEGED --except tidy,fuzz,executable,process,mounts --skip {' --skip '.join(ORACLES)}
+        export FUZZ_ROUNDS=2000
+        {RUST_TESTS} run $UNPRIVILEGED --except tidy,executable,process,mounts --skip {' --skip '.join(ORACLES)}
         {RUST_TESTS} run $UNPRIVILEGED executable --test-threads 4
-    """, BUILT, ("install",)),
+    """, BUILT, PREPARED),
     Stage("process", FOREGROUND, f"{RUST_TESTS} run process,mounts", BUILT, ("unit",), programs=MKFS,
           root_for="mount file systems"),
     # The cases of these stages share one pool, which fills the cores.
+    Stage("some_clients", FOREGROUND, f"tests/clients/run {' '.join(GATE_CLIENTS.split())}", ("release", "install"),
+          RUST),
+    Stage("some_clusters", FOREGROUND, f"tests/chaos/run {' '.join(GATE_CLUSTERS.split())}", (*BUILT, "install"),
+          RUST, root_for=NAMESPACES),
     Stage("clients", FOREGROUND, "tests/clients/run", INSTALLED, RUST),
     Stage("suites", FOREGROUND, "tests/clients/suites/run", INSTALLED, RUST),
     Stage("packaging", FOREGROUND, "tests/packaging/run", INSTALLED, RUST, root_for=NAMESPACES),
@@ -73,8 +96,14 @@ USUAL = [
     # Some cases use the FUSE disk of tests/process.
     Stage("chaos", FOREGROUND, "tests/chaos/run chaos", (*INSTALLED, "build"), RUST, root_for=NAMESPACES),
 ]
+# These stages of the gate are samples of others, which `--all` runs in their place.
+SAMPLES = ("some_seeds", "some_clients", "some_clusters")
+GATE = [stage for stage in USUAL if stage.name in (
+    "runner", "format", "tidy", "release", "lints", "install", "build", "clippy", "oracles", "unit", "process", *SAMPLES
+)]
+ALL = [stage for stage in USUAL if stage.name not in SAMPLES]
 LONG = [
-    Stage("planted", BACKGROUND, "tests/simulate --planted all", after=(*BUILT, "install")),
+    Stage("planted", BACKGROUND, "tests/simulate --planted all", after=PREPARED),
     Stage("long_simulation", BACKGROUND, f"""
         GROUPS_SEEDS=200 {RUST_TESTS} run library groups::random_
         # Clusters come first, because their seeds fail most often.
@@ -85,7 +114,7 @@ LONG = [
     Stage("replay", FOREGROUND, """
         tests/guest/replay "$MILLSTREAM"
         tests/guest/server "$MILLSTREAM"
-    """, ("release",), ("install", "build"),
+    """, ("release",), PREPARED,
           programs=("qemu-system-x86_64", "busybox", "cc", "cpio", "depmod", "dmsetup", "package-index", *MKFS),
           root_for="mount file systems"),
     Stage("production", FOREGROUND, """
@@ -112,14 +141,14 @@ LONG = [
 # Not part of CI, where a rare old fault would refuse an unrelated change.
 FRESH = Stage("fresh", BACKGROUND, "tests/simulate --fresh --seconds 600")
 STAGES = {stage.name: stage for stage in [*USUAL, *LONG, FRESH]}
-GROUPS: dict[tuple[str, ...], list[Stage]] = {(): USUAL, ("--all",): USUAL, ("--long",): LONG}
+GROUPS: dict[tuple[str, ...], list[Stage]] = {(): GATE, ("--strict",): GATE, ("--all",): ALL, ("--long",): LONG}
 
 
 def selection(arguments: Sequence[str], this: machine.Machine) -> tuple[list[Stage], dict[str, str]]:
     """The stages to run, and the reason for each that is left out. Only a run without arguments leaves any out."""
     names = [stage.name for stage in GROUPS.get(tuple(arguments), [])] or arguments
     if unknown := [name for name in names if name not in STAGES]:
-        usage = "usage: tests/run [--all | --long | STAGE...]"
+        usage = "usage: tests/run [--strict | --all | --long | STAGE...]"
         raise SystemExit(f"no such stage: {' '.join(unknown)}\n{usage}\nstages: {' '.join(STAGES)}")
     wanted = {*names, *(need for name in names for need in STAGES[name].needs)}
     stages = [stage for name, stage in STAGES.items() if name in wanted]
@@ -135,10 +164,10 @@ def selection(arguments: Sequence[str], this: machine.Machine) -> tuple[list[Sta
 def timings(manual: str) -> dict[str, Timing]:
     """Reads the budgets. A limit allows for a machine of half the speed."""
     budgets = {name: int(seconds) for name, seconds in re.findall(r"^\| `(\w+)` \| (\d+) s \|", manual, re.M)}
-    if odd := budgets.keys() ^ {*STAGES, WHOLE}:
+    if odd := budgets.keys() ^ {*STAGES, GATE_ROW, ALL_ROW}:
         raise SystemExit(f"the budgets in {MANUAL} and the stages differ in: {', '.join(sorted(odd))}")
     # The foreground may leave the background no CPU time until it ends, and the stages of the pool end together.
-    longest = budgets | {it.name: budgets[WHOLE] for it in USUAL if it.lane is BACKGROUND or it.after == RUST}
+    longest = budgets | {it.name: budgets[ALL_ROW] for it in USUAL if it.lane is BACKGROUND or it.after == RUST}
     # So may `replay` and `production`, beside which `planted` builds its own simulator.
     longest["planted"] += budgets["replay"] + budgets["production"]
     return {name: Timing(seconds, 2 * longest[name] + 600) for name, seconds in budgets.items()}
@@ -149,17 +178,20 @@ def main(arguments: Sequence[str]) -> int:
     binary = str(TARGET / "install" / "bin" / "millstream")
     os.environ.update(
         TARGET=str(TARGET), MILLSTREAM=binary, MILLSTREAM_BINARY=binary,
-        UNPRIVILEGED="--unprivileged" if "--all" in arguments else "",
+        UNPRIVILEGED="--unprivileged" if {"--strict", "--all"} & {*arguments} else "",
         # The seed is fixed, so that only the change decides the outcome. PROPTEST_CASES tries more values by hand.
         PROPTEST_RNG_SEED="1",
     )
     group = GROUPS.get(tuple(arguments))
+    if group is GATE:
+        os.environ.setdefault("PROPTEST_CASES", "64")
     # The long run takes hours, so it should show all of its failures.
     run = Run(stages, timings(MANUAL.read_text()), TARGET / "stages", keeps_going=group is LONG)
     if not run.passes():
         return 1
-    if group is USUAL:
-        say(f"== the whole run took {against(run.seconds(), run.timings[WHOLE].budget_seconds)}")
+    if group in (GATE, ALL):
+        times = against(run.seconds(), run.timings[GATE_ROW if group is GATE else ALL_ROW].budget_seconds)
+        say(f"== the whole run took {times}; CPU {sum(os.times()[:4]):.0f} s")
     say(f"== passed; left out: {machine.describe(left_out)}" if left_out else "== all stages passed")
     return 0
 

@@ -144,31 +144,37 @@ class Lanes(unittest.TestCase):
 
 class Stages(unittest.TestCase):
     ROOT = machine.Machine(is_root=True, has_program=lambda _: False)
-    NEWCOMER = machine.Machine(is_root=False, has_program=lambda name: name == "javac")
+    NEWCOMER = machine.Machine(is_root=False, has_program=lambda name: name in ("javac", "git"))
 
     def test_a_stage_brings_its_needs(self) -> None:
         selected, _ = stages.selection(["chaos"], self.ROOT)
-        self.assertEqual([it.name for it in selected], ["release", "install", "build", "chaos"])
+        self.assertEqual([it.name for it in selected], ["release", "install", "install_more", "build", "chaos"])
 
     def test_each_stage_stands_after_those_that_it_waits_for(self) -> None:
         names = list(stages.STAGES)
         for index, stage in enumerate(stages.STAGES.values()):
             self.assertLessEqual({*stage.needs, *stage.after}, set(names[:index]), stage.name)
 
+    def test_a_group_has_the_needs_of_its_stages(self) -> None:
+        for arguments, group in stages.GROUPS.items():
+            if group is not stages.LONG:
+                selected, _ = stages.selection(arguments, self.ROOT)
+                self.assertEqual([it.name for it in selected], [it.name for it in group])
+
     def test_root_leaves_nothing_out(self) -> None:
         selected, left_out = stages.selection([], self.ROOT)
-        self.assertEqual((len(selected), left_out), (len(stages.USUAL), {}))
+        self.assertEqual((len(selected), left_out), (len(stages.GATE), {}))
 
     def test_a_newcomer_runs_the_rust_tests_and_is_told_of_each_other_stage(self) -> None:
         selected, left_out = stages.selection([], self.NEWCOMER)
         names = [it.name for it in selected]
-        self.assertLessEqual({"tidy", "unit", "simulation"}, set(names))
-        self.assertCountEqual([*names, *left_out], [it.name for it in stages.USUAL])
+        self.assertLessEqual({"tidy", "unit", "some_seeds"}, set(names))
+        self.assertCountEqual([*names, *left_out], [it.name for it in stages.GATE])
         self.assertIn("; oracles (only root can install mvn);", machine.describe(left_out))
-        self.assertIn("; install, clients, suites (only root can install", machine.describe(left_out))
+        self.assertIn("; install, some_clients (only root can install", machine.describe(left_out))
 
     def test_a_stage_that_was_asked_for_is_never_left_out(self) -> None:
-        for arguments in (["--all"], ["--long"], ["process"]):
+        for arguments in (["--strict"], ["--all"], ["--long"], ["process"]):
             with self.assertRaisesRegex(SystemExit, "cannot run: .*only root can"):
                 stages.selection(arguments, self.NEWCOMER)
         with self.assertRaisesRegex(SystemExit, r"cannot run: instructions \(no AVX2\)"):

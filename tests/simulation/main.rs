@@ -2,7 +2,7 @@
 
 mod case;
 mod catchers;
-mod ci;
+mod checks;
 mod planted;
 mod seeds;
 mod shrink;
@@ -25,10 +25,13 @@ const DEFAULT_SEEDS: usize = 200;
 #[derive(Parser)]
 #[command(bin_name = "tests/simulate")]
 struct Arguments {
-    /// Run the checks that every change must pass.
+    /// Run the checks that every change must pass: the corpus and 150 fixed seeds.
     #[arg(long, exclusive = true)]
-    ci: bool,
-    /// Run only the large runs of --ci, and check their counts.
+    gate: bool,
+    /// Run the checks of `tests/run --all`: also large runs, and seeds for each pair of features.
+    #[arg(long, exclusive = true)]
+    all: bool,
+    /// Run only the large runs of --all, and check their counts.
     #[arg(long, exclusive = true)]
     large: bool,
     /// Count the connections, requests and messages of clusters of these sizes, such as 3x2,30x2.
@@ -67,7 +70,8 @@ struct Arguments {
     /// List the failing seeds without reducing their faults.
     #[arg(long)]
     no_shrink: bool,
-    /// Plant a bug and see it caught: its name, or all, ci, cluster, mirror, security or share.
+    /// Plant a bug and see it caught: its name, or all, tenth, gate, cluster, mirror, security or
+    /// share.
     #[arg(long, conflicts_with_all = ["from", "fresh", "seconds", "with"])]
     planted: Option<String>,
     #[arg(long, hide = true)]
@@ -96,8 +100,10 @@ impl Arguments {
                 Self::parse_from(words).case().expect("the parent has printed a case")
             });
             Ok(true)
-        } else if self.ci {
-            Ok(ci::passes())
+        } else if self.gate {
+            Ok(checks::gate_passes())
+        } else if self.all {
+            Ok(checks::all_pass())
         } else if self.large {
             Ok(sizes::pass())
         } else if !self.counts.is_empty() {

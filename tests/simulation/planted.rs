@@ -18,8 +18,9 @@ use crate::workers::{Worker, parallel};
 /// Number of seeds, from the kept one on, within which a bug must be caught.
 pub(crate) const SEEDS_MAX: usize = 10;
 
-/// The tenth that CI plants. Most seeds catch them, so an unrelated change does not lose one.
-const OF_CI: [Bug; 16] = [
+/// The tenth that `tests/run --all` plants. Most seeds catch them, so an unrelated change does not
+/// lose one.
+const TENTH: [Bug; 16] = [
     Bug::AcknowledgeBeforeCommit,
     Bug::ForgetCarriedBlock,
     Bug::LoseProducers,
@@ -37,6 +38,10 @@ const OF_CI: [Bug; 16] = [
     Bug::FollowerShowsLogEnd,
     Bug::DeleteBeforeUpload,
 ];
+
+/// The few of those that the gate plants.
+const OF_GATE: [Bug; 3] =
+    [Bug::AcknowledgeBeforeCommit, Bug::StableIsHighWatermark, Bug::AcknowledgeUnreplicated];
 
 /// Whether a unit test or `tests/library/shard` catches the bug instead.
 fn is_for_unit_tests(bug: &Bug) -> bool {
@@ -62,7 +67,8 @@ pub(crate) fn named(name: &str) -> Result<Bug, String> {
 fn selected(name: &str) -> Result<Vec<Bug>, String> {
     let family = match name {
         "all" => return Ok(Bug::ALL.to_vec()),
-        "ci" => return Ok(OF_CI.to_vec()),
+        "tenth" => return Ok(TENTH.to_vec()),
+        "gate" => return Ok(OF_GATE.to_vec()),
         "cluster" => cluster_catchers,
         "mirror" => mirror_catchers,
         "security" => security_catchers,

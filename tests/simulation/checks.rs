@@ -1,5 +1,4 @@
-//! The checks that every change must pass: the corpus, fixed seeds with sufficient coverage, large
-//! runs, and determinism.
+//! The fixed checks: the corpus, seeds with sufficient coverage, large runs, and determinism.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +9,14 @@ use crate::seeds::{self, Totals};
 use crate::sizes;
 use crate::workers::Worker;
 
-/// The number of each kind's first seeds that always run.
+/// The number of each kind's first seeds in the gate.
+const GATE_SEEDS: [(RunKind, usize); 4] = [
+    (RunKind::Mirrored, 10),
+    (RunKind::Cluster, 30),
+    (RunKind::Replicated, 30),
+    (RunKind::Single, 80),
+];
+/// The number of each kind's first seeds in the full run.
 const SEEDS: [(RunKind, usize); 4] = [
     (RunKind::Mirrored, 20),
     (RunKind::Cluster, 100),
@@ -24,14 +30,24 @@ const IN_COMMIT_PERCENT_MIN: u64 = 80;
 /// The number of each kind's seeds whose traces are compared.
 const TRACED: usize = 3;
 
-pub(crate) fn passes() -> bool {
+pub(crate) fn gate_passes() -> bool {
+    let corpus = corpus_passes();
+    let plans = GATE_SEEDS.into_iter().flat_map(|(kind, count)| first_plans(kind, count));
+    seeds::run(plans, true).has_passed() && corpus
+}
+
+pub(crate) fn all_pass() -> bool {
     let large = sizes::pass();
-    let corpus = seeds::run(kept_lines(include_str!("corpus.txt")).map(kept_plan), true);
+    let corpus = corpus_passes();
     let totals = seeds::run(SEEDS.into_iter().flat_map(fixed_plans), true);
     totals.print_counters();
     let complaints = [missing_counts(&totals), missing_pairs(&totals), unequal_traces()].concat();
     complaints.iter().for_each(|complaint| println!("{complaint}"));
-    large && corpus.has_passed() && totals.has_passed() && complaints.is_empty()
+    large && corpus && totals.has_passed() && complaints.is_empty()
+}
+
+fn corpus_passes() -> bool {
+    seeds::run(kept_lines(include_str!("corpus.txt")).map(kept_plan), true).has_passed()
 }
 
 fn first_plans(kind: RunKind, count: usize) -> impl Iterator<Item = Plan> {
