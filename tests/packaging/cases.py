@@ -54,7 +54,7 @@ def main():
     if unknown := names - CASES.keys():
         raise SystemExit(f"no such case: {' '.join(unknown)}\ncases: {' '.join(CASES)}")
     if not MILLSTREAM.exists() or not sandbox.PYTHON.exists():
-        raise SystemExit("the broker or the clients are missing: run `tests/run release install`")
+        raise SystemExit("the broker or the clients are missing: run `tests/run release install_more`")
     sandbox.require_namespaces()
     names.update(SCRAPED if "queries" in names else [])
     # Commands must not use the developer's address or login.

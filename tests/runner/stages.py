@@ -30,7 +30,8 @@ INSTALLED, BUILT, RUST = ("release", "install", "install_more"), ("release", "bu
 PREPARED = (*INSTALLED, "build")
 NAMESPACES = "create network namespaces"
 
-# The real clients and clusters of the gate touch each feature once.
+# The real clients and clusters of the gate touch each feature once. The consumers of `matrix` and `kill` are chosen in
+# turn, and must be among those of `tests/clients/install --gate`.
 GATE_CLIENTS = """
     matrix.java matrix.confluent kill.franz_go groups.confluent-classic groups.confluent-consumer groups.share
     pipelines.streams transactions.java exactly_once.connect security
@@ -138,7 +139,7 @@ LONG = [
     Stage("long_kills", FOREGROUND, 'tests/chaos/figures "$MILLSTREAM" kill --rounds 200', INSTALLED,
           ("build", "planted", "long_simulation", "replay", "production", "long_chaos"), root_for=NAMESPACES),
 ]
-# Not part of CI, where a rare old fault would refuse an unrelated change.
+# Not part of any other run, where a rare old fault would refuse an unrelated change.
 FRESH = Stage("fresh", BACKGROUND, "tests/simulate --fresh --seconds 600")
 STAGES = {stage.name: stage for stage in [*USUAL, *LONG, FRESH]}
 GROUPS: dict[tuple[str, ...], list[Stage]] = {(): GATE, ("--strict",): GATE, ("--all",): ALL, ("--long",): LONG}

@@ -8,7 +8,7 @@ import unittest
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-MANIFEST = '[package]\nname = "toy"\nedition = "2021"\n'
+MANIFEST = '[package]\nname = "toy"\nversion = "0.0.0"\nedition = "2021"\n'
 
 
 class KeptClone(unittest.TestCase):

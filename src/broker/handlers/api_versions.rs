@@ -22,7 +22,6 @@ use crate::protocol::messages::api_versions::{
 };
 use crate::protocol::{ApiKey, Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled, Software};
-use crate::types::ColdSort as _;
 
 pub(crate) const VERSIONS: RangeInclusive<i16> = 0..=5;
 
@@ -113,7 +112,7 @@ fn respond(
             max_version: *versions.end(),
         })
         .collect();
-    keys.cold_sort_by_key(|it| it.api_key);
+    keys.sort_by_key(|it| it.api_key);
     let image = std::sync::Arc::clone(ctx.image);
     let supported: Vec<SupportedFeatureKey<'_>> =
         known_features(ctx.view.settings.cluster.is_some())

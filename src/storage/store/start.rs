@@ -11,9 +11,7 @@ use crate::log::{Chunks, Log, LogCheckpoint, LogRecovery, RecoveryError, Replaye
 use crate::partition::{Partition, PartitionSettings, first_sequence};
 use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, HEADER_BYTES, is_producer_reset};
-use crate::types::{
-    ColdSort as _, LeaderEpoch, Lsn, Map, Now, Offset, ProducerId, TopicPartition, Uuid,
-};
+use crate::types::{LeaderEpoch, Lsn, Map, Now, Offset, ProducerId, TopicPartition, Uuid};
 use crate::wal::{EntryKind, EntryMeta, LaneClaim, Replayed, ReplayedEntry};
 
 /// Maximum logs recovered concurrently.
@@ -405,7 +403,7 @@ fn decode_log_start(payload: &[u8]) -> Option<Offset> {
 /// appends whose bytes it contains.
 fn sort(entries: &mut [ReplayedEntry]) {
     let last = if planted(Bug::SortCarriedFirst) { EntryKind::Append } else { EntryKind::Carry };
-    entries.cold_sort_by_key(|entry| (entry.meta.sequence, entry.meta.kind == last));
+    entries.sort_by_key(|entry| (entry.meta.sequence, entry.meta.kind == last));
 }
 
 pub(super) fn replayed_bytes(entry: &ReplayedEntry) -> Option<ReplayedBytes> {

@@ -27,7 +27,7 @@ use crate::protocol::messages::describe_configs::{
 };
 use crate::protocol::{Array, ArrayWriter, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
-use crate::types::{ColdSort as _, CollectTree as _, NodeId};
+use crate::types::{CollectTree as _, NodeId};
 
 /// Maximum response size. A limit is needed because a resource name of a few bytes yields kilobytes
 /// of settings.
@@ -98,7 +98,7 @@ impl Known<'_> {
             denials.get(&(it.resource_type, it.resource_name)).copied()
         };
         // Kafka lists the denied resources last.
-        resources.cold_sort_by_key(|it| denial(it).is_some());
+        resources.sort_by_key(|it| denial(it).is_some());
         let mut left = ANSWER_BYTES_MAX;
         let mut describe = |resource| {
             if let Some((code, message)) = denial(resource) {
@@ -221,7 +221,7 @@ pub(super) fn topic_rows(
     wanted: impl Fn(&str) -> bool,
 ) -> Vec<Described> {
     let mut rows = describe_topic(broker, overrides, wanted);
-    rows.cold_sort_by(|one, other| one.name.cmp(&other.name));
+    rows.sort_by(|one, other| one.name.cmp(&other.name));
     rows
 }
 

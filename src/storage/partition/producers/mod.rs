@@ -19,9 +19,7 @@ use super::LeaderTerms;
 use crate::log::AbortedTransaction;
 use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, is_producer_reset};
-use crate::types::{
-    ColdSort as _, Instant, Map, Now, Offset, ProducerEpoch, ProducerId, Timestamp,
-};
+use crate::types::{Instant, Map, Now, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 pub use self::transactions::{EndedTransaction, Marker, MarkerFenced, VerificationGuard};
 
@@ -170,7 +168,7 @@ impl Producers {
 
     pub fn sorted(&self) -> Vec<(ProducerId, &ProducerEntry)> {
         let mut entries: Vec<_> = self.entries.iter().map(|(id, entry)| (*id, entry)).collect();
-        entries.cold_sort_by_key(|(id, _)| *id);
+        entries.sort_by_key(|(id, _)| *id);
         entries
     }
 
