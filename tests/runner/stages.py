@@ -17,7 +17,6 @@ GATE_ROW, ALL_ROW = "gate", "all"
 
 MKFS = ("mkfs.ext4", "mkfs.xfs", "mkfs.btrfs")
 RUST_TESTS = "python3 -B tests/runner/rust_tests.py"
-PLANT = '"$TARGET/debug/examples/simulation" --planted'
 CLIPPY = "cargo clippy --workspace --locked --all-features"
 # The modules of tests/library that ask the classes of Kafka and Avro.
 ORACLES = (
@@ -25,9 +24,9 @@ ORACLES = (
     "record::kafka::", "schemas::avro::",
 )
 FOREGROUND, BACKGROUND = Lane.FOREGROUND, Lane.BACKGROUND
-INSTALLED, BUILT, RUST = ("release", "install", "install_more"), ("release", "build"), ("unit", "process")
+INSTALLED, BUILT, RUST = ("release", "install", "install_more"), ("optimized", "build"), ("unit", "process")
 # The stages that compile or install in the foreground.
-PREPARED = (*INSTALLED, "build")
+PREPARED = (*INSTALLED, *BUILT)
 NAMESPACES = "create network namespaces"
 
 # The real clients and clusters of the gate touch each feature once. The consumers of `matrix` and `kill` are chosen in
@@ -57,6 +56,7 @@ USUAL = [
           root_for="install the clients' packages"),
     Stage("install_more", FOREGROUND, "tests/chaos/install; tests/packaging/install", ("install",)),
     Stage("build", FOREGROUND, f"{RUST_TESTS} build", after=("tidy",)),
+    Stage("optimized", FOREGROUND, "tests/runner/optimize", after=("tidy", "build")),
 
     # They begin after the foreground's builds, which would wait for the locks of an idle cargo.
     Stage("clippy", BACKGROUND, f"""
@@ -64,14 +64,14 @@ USUAL = [
         # The pattern adds the targets that have `test = false`.
         {CLIPPY} --test '*' -- -D warnings
     """, after=PREPARED),
-    Stage("some_seeds", BACKGROUND, f"""
-        tests/simulate --gate
-        {PLANT} gate
-    """, ("build",), PREPARED),
+    Stage("some_seeds", BACKGROUND, """
+        "$TARGET/optimized/simulation" --gate
+        "$TARGET/optimized/simulation" --planted tenth
+    """, ("optimized",), PREPARED),
     Stage("simulation", BACKGROUND, "tests/simulate --all", after=PREPARED),
-    Stage("instructions", BACKGROUND, "tests/instructions/run", after=(*BUILT, "clippy"), programs=("valgrind",),
+    Stage("instructions", BACKGROUND, "tests/instructions/run", after=(*PREPARED, "clippy"), programs=("valgrind",),
           counts_instructions=True),
-    Stage("some_planted", BACKGROUND, f"{PLANT} tenth", ("build",), ("clippy",)),
+    Stage("some_planted", BACKGROUND, '"$TARGET/debug/examples/simulation" --planted tenth', ("build",), ("clippy",)),
     Stage("fuzz", BACKGROUND, f"FUZZ_ROUNDS=50000 {RUST_TESTS} run fuzz", ("build",), ("clippy",)),
     Stage("oracles", BACKGROUND, f"{RUST_TESTS} run library {' '.join(ORACLES)}", ("build",), ("clippy", "install"),
           programs=("javac", "mvn")),
@@ -85,8 +85,8 @@ USUAL = [
     Stage("process", FOREGROUND, f"{RUST_TESTS} run process,mounts", BUILT, ("unit",), programs=MKFS,
           root_for="mount file systems"),
     # The cases of these stages share one pool, which fills the cores.
-    Stage("some_clients", FOREGROUND, f"tests/clients/run {' '.join(GATE_CLIENTS.split())}", ("release", "install"),
-          RUST),
+    Stage("some_clients", FOREGROUND, f"tests/clients/run {' '.join(GATE_CLIENTS.split())}",
+          ("optimized", "install"), RUST),
     Stage("some_clusters", FOREGROUND, f"tests/chaos/run {' '.join(GATE_CLUSTERS.split())}", (*BUILT, "install"),
           RUST, root_for=NAMESPACES),
     Stage("clients", FOREGROUND, "tests/clients/run", INSTALLED, RUST),
@@ -97,10 +97,10 @@ USUAL = [
     # Some cases use the FUSE disk of tests/process.
     Stage("chaos", FOREGROUND, "tests/chaos/run chaos", (*INSTALLED, "build"), RUST, root_for=NAMESPACES),
 ]
-# These stages of the gate are samples of others, which `--all` runs in their place.
-SAMPLES = ("some_seeds", "some_clients", "some_clusters")
+# These stages of the gate stand for others, which `--all` runs in their place.
+SAMPLES = ("optimized", "some_seeds", "some_clients", "some_clusters")
 GATE = [stage for stage in USUAL if stage.name in (
-    "runner", "format", "tidy", "release", "lints", "install", "build", "clippy", "oracles", "unit", "process", *SAMPLES
+    "runner", "format", "tidy", "lints", "install", "build", "clippy", "oracles", "unit", "process", *SAMPLES
 )]
 ALL = [stage for stage in USUAL if stage.name not in SAMPLES]
 LONG = [
@@ -145,14 +145,27 @@ STAGES = {stage.name: stage for stage in [*USUAL, *LONG, FRESH]}
 GROUPS: dict[tuple[str, ...], list[Stage]] = {(): GATE, ("--strict",): GATE, ("--all",): ALL, ("--long",): LONG}
 
 
+def with_needs(names: Sequence[str], known: dict[str, Stage]) -> set[str]:
+    return {*names, *(need for name in names for need in known[name].needs)}
+
+
+def with_release(stage: Stage) -> Stage:
+    """The stage in a run that has the release binary, which then serves as the broker of all tests."""
+    needs = tuple("release" if it == "optimized" else it for it in stage.needs)
+    # This one needs the simulator of that build, not its broker.
+    return stage if stage.name == "some_seeds" else replace(stage, needs=needs)
+
+
 def selection(arguments: Sequence[str], this: machine.Machine) -> tuple[list[Stage], dict[str, str]]:
     """The stages to run, and the reason for each that is left out. Only a run without arguments leaves any out."""
     names = [stage.name for stage in GROUPS.get(tuple(arguments), [])] or arguments
     if unknown := [name for name in names if name not in STAGES]:
         usage = "usage: tests/run [--strict | --all | --long | STAGE...]"
         raise SystemExit(f"no such stage: {' '.join(unknown)}\n{usage}\nstages: {' '.join(STAGES)}")
-    wanted = {*names, *(need for name in names for need in STAGES[name].needs)}
-    stages = [stage for name, stage in STAGES.items() if name in wanted]
+    known = STAGES
+    if "release" in with_needs(names, known):
+        known = {name: with_release(stage) for name, stage in known.items()}
+    stages = [stage for name, stage in known.items() if name in with_needs(names, known)]
     left_out = this.left_out(stages)
     if left_out and arguments:
         raise SystemExit(f"these stages cannot run: {machine.describe(left_out)}")
@@ -176,7 +189,8 @@ def timings(manual: str) -> dict[str, Timing]:
 
 def main(arguments: Sequence[str]) -> int:
     stages, left_out = selection(arguments, machine.this())
-    binary = str(TARGET / "install" / "bin" / "millstream")
+    has_release = any(stage.name == "release" for stage in stages)
+    binary = str(TARGET / ("install/bin" if has_release else "optimized") / "millstream")
     os.environ.update(
         TARGET=str(TARGET), MILLSTREAM=binary, MILLSTREAM_BINARY=binary,
         UNPRIVILEGED="--unprivileged" if {"--strict", "--all"} & {*arguments} else "",

@@ -150,6 +150,12 @@ class Stages(unittest.TestCase):
         selected, _ = stages.selection(["chaos"], self.ROOT)
         self.assertEqual([it.name for it in selected], ["release", "install", "install_more", "build", "chaos"])
 
+    def test_the_release_binary_replaces_the_optimized_one(self) -> None:
+        for arguments, builds in ((["unit"], ["build", "optimized"]), (["release", "unit"], ["release", "build"])):
+            selected, _ = stages.selection(arguments, self.ROOT)
+            self.assertEqual([it.name for it in selected], [*builds, "unit"])
+            self.assertCountEqual(selected[-1].needs, builds)
+
     def test_each_stage_stands_after_those_that_it_waits_for(self) -> None:
         names = list(stages.STAGES)
         for index, stage in enumerate(stages.STAGES.values()):

@@ -70,8 +70,7 @@ struct Arguments {
     /// List the failing seeds without reducing their faults.
     #[arg(long)]
     no_shrink: bool,
-    /// Plant a bug and see it caught: its name, or all, tenth, gate, cluster, mirror, security or
-    /// share.
+    /// Plant a bug and see it caught: its name, or all, tenth, cluster, mirror, security or share.
     #[arg(long, conflicts_with_all = ["from", "fresh", "seconds", "with"])]
     planted: Option<String>,
     #[arg(long, hide = true)]

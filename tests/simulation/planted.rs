@@ -18,8 +18,7 @@ use crate::workers::{Worker, parallel};
 /// Number of seeds, from the kept one on, within which a bug must be caught.
 pub(crate) const SEEDS_MAX: usize = 10;
 
-/// The tenth that `tests/run --all` plants. Most seeds catch them, so an unrelated change does not
-/// lose one.
+/// The tenth that the gate plants. Most seeds catch them, so an unrelated change does not lose one.
 const TENTH: [Bug; 16] = [
     Bug::AcknowledgeBeforeCommit,
     Bug::ForgetCarriedBlock,
@@ -38,10 +37,6 @@ const TENTH: [Bug; 16] = [
     Bug::FollowerShowsLogEnd,
     Bug::DeleteBeforeUpload,
 ];
-
-/// The few of those that the gate plants.
-const OF_GATE: [Bug; 3] =
-    [Bug::AcknowledgeBeforeCommit, Bug::StableIsHighWatermark, Bug::AcknowledgeUnreplicated];
 
 /// Whether a unit test or `tests/library/shard` catches the bug instead.
 fn is_for_unit_tests(bug: &Bug) -> bool {
@@ -68,7 +63,6 @@ fn selected(name: &str) -> Result<Vec<Bug>, String> {
     let family = match name {
         "all" => return Ok(Bug::ALL.to_vec()),
         "tenth" => return Ok(TENTH.to_vec()),
-        "gate" => return Ok(OF_GATE.to_vec()),
         "cluster" => cluster_catchers,
         "mirror" => mirror_catchers,
         "security" => security_catchers,

@@ -75,11 +75,18 @@ fn records_without_a_stated_time_stay_for_their_retention() {
         node.restart();
     }
 
-    node.stop();
+    // A run that has yet to finish the segment writes to its file, which makes it new again.
     let segment = node.data().join("bare-0/00000000000000000000.log");
-    File::open(segment).unwrap().set_modified(SystemTime::now() - 8 * DAY).unwrap();
-    node.restart();
-    eventually(|| read(&node, &["bare"]), String::is_empty);
+    let after_eight_days = || {
+        node.stop();
+        if let Ok(file) = File::open(&segment) {
+            file.set_modified(SystemTime::now() - 8 * DAY).unwrap();
+        }
+        node.restart();
+        await_retention(&node);
+        read(&node, &["bare"])
+    };
+    eventually(after_eight_days, String::is_empty);
 }
 
 #[test]
