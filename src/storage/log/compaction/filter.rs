@@ -1,5 +1,6 @@
 //! Decides which records of a batch compaction keeps, by Kafka's rules (KIP-58, KIP-354, KIP-534).
 
+use core::ops::RangeInclusive;
 use core::time::Duration;
 use std::sync::Arc;
 
@@ -17,15 +18,21 @@ pub(super) struct KeepRules {
     /// `delete.retention.ms`: how long tombstones are kept once a compaction has seen them.
     pub delete_retention: Duration,
     pub has_lagging_replica: bool,
-    /// Last offset of each active producer. The batch at that offset keeps its header even if all
-    /// its records are removed, to preserve the producer's sequence number.
-    pub last_of_producers: Arc<Map<ProducerId, Offset>>,
+    /// The last offsets of the batches that each active producer may send again. They keep their
+    /// headers even if all their records are removed, so that a replica that copies the log knows
+    /// the producer's sequence, and recognizes a retry. Kafka keeps only the newest.
+    pub last_of_producers: Arc<Map<ProducerId, RangeInclusive<Offset>>>,
 }
 
 impl KeepRules {
     fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
+        let last = header.last_offset();
         header.has_producer()
-            && self.last_of_producers.get(&header.producer_id) == Some(&header.last_offset())
+            && self.last_of_producers.get(&header.producer_id).is_some_and(|recent| {
+                // Compaction meets only transactions that have ended, and those have no retries.
+                *recent.end() == last
+                    || recent.contains(&last) && !header.attributes.is_transactional()
+            })
     }
 
     /// Whether a tombstone or transaction marker with this delete horizon may be removed. None may
@@ -214,8 +221,9 @@ mod tests {
     }
 
     fn rules(now: i64, producers: &[(i64, i64)]) -> KeepRules {
-        let last =
-            producers.iter().map(|(id, offset)| (ProducerId::new(*id), Offset::new(*offset)));
+        let last = producers.iter().map(|(id, offset)| {
+            (ProducerId::new(*id), Offset::new(*offset)..=Offset::new(*offset))
+        });
         KeepRules {
             now: Timestamp::new(now),
             delete_retention: Duration::from_millis(DAY as u64),
@@ -319,6 +327,18 @@ mod tests {
         assert_eq!(again, kept);
         let dead = compacted(&kept, &latest(&log), &rules(0, &[]));
         assert_eq!(seen(&dead).1, vec![(4, 4)]);
+    }
+
+    #[test]
+    fn each_batch_that_a_producer_may_retry_leaves_its_header() {
+        let log = Vec::from_iter((0..4).flat_map(|at| batch(at, 7, &[(Some("a"), Some("1"))])));
+        let recent = [(ProducerId::new(7), Offset::new(1)..=Offset::new(3))];
+        let rules = KeepRules {
+            last_of_producers: Arc::new(recent.into_iter().collect()),
+            ..rules(0, &[])
+        };
+        let kept = compacted(&log, &latest(&log), &rules);
+        assert_eq!(seen(&kept), (vec![record(3, "a", "1")], vec![(1, 1), (2, 2), (3, 3)]));
     }
 
     /// A transaction of producer 7 with one value for the key `a`, and its marker.

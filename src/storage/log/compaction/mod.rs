@@ -14,6 +14,7 @@ mod step;
 mod tests;
 mod transactions;
 
+use core::ops::RangeInclusive;
 use core::time::Duration;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -57,8 +58,8 @@ pub struct CompactionPlan {
     pub delete_retention: Duration,
     /// If set, tombstones and markers are kept regardless of age.
     pub has_lagging_replica: bool,
-    /// The last offset of each producer that may still write.
-    pub last_of_producers: Map<ProducerId, Offset>,
+    /// The last offsets of the latest batches of each producer that may still write.
+    pub last_of_producers: Map<ProducerId, RangeInclusive<Offset>>,
     /// Base offsets of all segments with a transaction index, including those after the compacted
     /// range.
     pub transaction_indexes: Vec<Offset>,

@@ -523,7 +523,10 @@ fn plan_compaction(
         has_lagging_replica: is_member && !partition.replica.are_all_in_sync,
         last_of_producers: producers
             .into_iter()
-            .filter_map(|(id, entry)| Some((id, entry.last_offset()?)))
+            .filter_map(|(id, entry)| {
+                let last = entry.last_offset()?;
+                Some((id, entry.batches.first().map_or(last, |it| it.last_offset)..=last))
+            })
             .collect(),
         transaction_indexes: partition.log.transaction_indexes(),
         recently_aborted: partition.log.recently_aborted(Offset::ZERO).to_vec(),
