@@ -88,7 +88,10 @@ fn broker_requests(world: &World) -> Vec<Vec<u8>> {
         alter::LedPartition { topic_id, partition_index: 0, size_bytes: 1, appended_bytes: 1 };
     let usage = alter::ShardUsage { free_bytes: 1, total_bytes: 2, led: one(&led) };
     let (topics, millstream_usage) = (one(&topic), one(&usage));
+    let start = alter::EpochStart { leader_epoch: 0, start_offset: 0 };
+    let log = with!(alter::ReportedLog, topic_id: topic_id, log_end_offset: 1, epochs: one(&start));
     let alteration = alter::AlterPartitionRequest {
+        millstream_logs: one(&log),
         broker_id,
         broker_epoch,
         topics,

@@ -11,12 +11,13 @@ use crate::config::{BrokerSettings, Durability};
 use crate::consensus::{Quorum, has_recovery_between};
 use crate::controller::{DirectoryChooser, supported_features};
 use crate::membership::{
-    EnforcementGap, Lifecycle, LifecycleNotice, NodeFacts, Projection, forgotten_history,
+    EnforcementGap, GivenUp, Lifecycle, LifecycleNotice, NodeFacts, Projection, forgotten_history,
     forgotten_replicas, journal_entries, removed_topics,
 };
 use crate::metadata::{
-    Broker, ControllerNode, FeatureRanges, Image, Loader, MILLSTREAM_REGISTRY, MILLSTREAM_TIERING,
-    MetadataRecord, RESTORED_EPOCH,
+    Broker, ControllerNode, FeatureRanges, Image, Loader, MILLSTREAM_CRASHED,
+    MILLSTREAM_LOG_REPORTS, MILLSTREAM_REGISTRY, MILLSTREAM_TIERING, MetadataRecord,
+    RESTORED_EPOCH,
 };
 use crate::partitions::ShardView;
 use crate::peers::ServedVersions;
@@ -107,7 +108,11 @@ impl Membership {
     /// are recovered. If the node reuses the incarnation id of its previous run, that id is written
     /// to `incarnation`.
     pub fn begin(node: &mut NodeParts<'_>, broker: Broker, incarnation: &mut Uuid) -> Self {
-        let (id, epoch) = (broker.id, node.previous_epoch());
+        let stored = node.view.image.brokers.get(&broker.id).map(|own| own.epoch);
+        let (id, epoch) = (broker.id, node.previous_epoch(stored));
+        let given_up = node.boot.given_up.clone().filter(|_| node.view.image.is_member);
+        let given_up =
+            given_up.map(|it| GivenUp { epoch: node.previous_epoch(Some(it.epoch)), ..it });
         // Replace the stored directory states, or a log directory that was offline in the previous
         // run would still appear offline in this run's metadata.
         node.journal.set_directories(id, &broker.log_directories);
@@ -120,6 +125,7 @@ impl Membership {
         if node.view.settings.operation.registry_address.is_some() {
             features.insert(MILLSTREAM_REGISTRY.to_owned(), (0, 1));
         }
+        features.insert(MILLSTREAM_LOG_REPORTS.to_owned(), (0, 1));
         let security = &node.view.settings.security;
         let security_protocols = security.protocol_codes(&broker.endpoints);
         let controller = settings.is_controller.then(|| ControllerNode {
@@ -132,6 +138,9 @@ impl Membership {
         if node.view.settings.tiering.is_some() {
             features.insert(MILLSTREAM_TIERING.to_owned(), (0, 1));
         }
+        if node.view.image.is_member && !node.boot.was_stopped_cleanly() {
+            features.insert(MILLSTREAM_CRASHED.to_owned(), (0, 1));
+        }
         let broker = settings.is_broker.then_some(Broker {
             incarnation,
             epoch,
@@ -141,7 +150,7 @@ impl Membership {
         });
         let (interval, timeout) = (settings.heartbeat_interval, settings.session_timeout);
         Self {
-            lifecycle: Lifecycle::new(broker, controller, interval, timeout),
+            lifecycle: Lifecycle::new(broker, controller, interval, timeout).giving_up(given_up),
             stage: MemberStage::Starting,
             has_controller: false,
             controller_versions: None,
@@ -462,7 +471,7 @@ impl NodeParts<'_> {
     /// acknowledged records may be lost. A valid epoch keeps the broker eligible to lead (KIP-966).
     /// It is also returned after a crash, if all acknowledged records were on disk and have been
     /// recovered.
-    fn previous_epoch(&self) -> BrokerEpoch {
+    fn previous_epoch(&self, stored: Option<BrokerEpoch>) -> BrokerEpoch {
         if self.boot.is_restored() && !planted(Bug::TrustRestoredDisk) {
             return RESTORED_EPOCH;
         }
@@ -474,9 +483,9 @@ impl NodeParts<'_> {
                 && !planted(Bug::TrustMemoryAfterCrash)
                 && entry.topic.partitions.iter().any(|it| it.log_directory != Uuid::ZERO)
         });
-        let own = self.view.image.brokers.get(&self.view.identity.node);
-        own.filter(|own| own.epoch == RESTORED_EPOCH || (is_whole && (is_clean || !uses_memory)))
-            .map_or(BrokerEpoch::new(-1), |own| own.epoch)
+        stored
+            .filter(|epoch| *epoch == RESTORED_EPOCH || (is_whole && (is_clean || !uses_memory)))
+            .unwrap_or(BrokerEpoch::new(-1))
     }
 
     /// Brings the local metadata up to date with `cluster` by writing the difference to the journal

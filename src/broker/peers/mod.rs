@@ -45,7 +45,7 @@ pub enum Lane {
     Controller(u8),
     /// AlterPartition requests.
     InSync,
-    /// Reports to the controller whose responses are not read: sizes of partitions, and bucket swaps.
+    /// Reports to the controller whose responses are not read: sizes, logs and bucket swaps.
     Usage,
     Fetcher(NodeId),
     /// Fetches for several shards.

@@ -110,11 +110,17 @@ impl<'a> FollowerLog<'a> {
         end: Offset,
         leader_start: Offset,
     ) -> Option<LogRepair> {
-        let own = self.epochs.end_of(epoch, LeaderEpoch::new(i32::MAX), self.end);
-        let at = own.map_or(self.end, |(_, own_end)| own_end).min(end);
+        let at = self.divergence(epoch, end);
         // The leader knows no epochs before its log start, so the logs may diverge earlier.
         // The producers must not keep the state of batches that were never committed.
         self.cut_at(if at <= leader_start { at.min(self.high_watermark) } else { at })
+    }
+
+    /// The offset from which the local log differs from a leader's in which `epoch` ends at `end`.
+    /// The logs may also differ before it.
+    pub fn divergence(&self, epoch: LeaderEpoch, end: Offset) -> Offset {
+        let own = self.epochs.end_of(epoch, LeaderEpoch::new(i32::MAX), self.end);
+        own.map_or(self.end, |(_, own_end)| own_end).min(end)
     }
 
     /// Whether the log ends at `leader_start` with uncommitted records of an earlier leader. The

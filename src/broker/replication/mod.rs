@@ -6,6 +6,7 @@ mod fetcher;
 mod follower;
 mod in_sync;
 mod leader;
+mod log_reports;
 mod move_throttle;
 mod relay;
 mod requests;
@@ -26,6 +27,7 @@ pub use self::fetcher::{FetcherCall, FetcherContext, FollowerStep, OffsetLookup,
 pub use self::follower::{FollowerLog, LogRepair, ReturningReplica, UnfitBatch};
 pub use self::in_sync::Leaderships;
 pub use self::leader::{FollowerWatcher, HandoverMode, LeaderFacts, LeaderPolicy, Leadership};
+pub use self::log_reports::LogReports;
 pub use self::move_throttle::{MoveThrottle, MovingReplica};
 pub use self::relay::{
     ExtraConnection, FetchRelay, FetchedOffsets, RelayMessage, RelayedResponse, RelayedResult,

@@ -25,6 +25,7 @@ pub(crate) fn error_code<T>(result: &Result<T, ControlError>) -> i16 {
         ControlError::ElectionNotNeeded => ErrorCode::ElectionNotNeeded,
         ControlError::PreferredUnavailable => ErrorCode::PreferredLeaderNotAvailable,
         ControlError::NoReplicaAvailable => ErrorCode::EligibleLeadersNotAvailable,
+        ControlError::LogUnreported(_) => ErrorCode::LeaderNotAvailable,
         ControlError::Assignment(_) | ControlError::UncleanCancel => {
             ErrorCode::InvalidReplicaAssignment
         }

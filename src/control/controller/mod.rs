@@ -34,7 +34,7 @@ use crate::types::{NodeId, ProducerId, TopicPartition, Uuid};
 
 pub use self::active::{
     ActiveController, BrokerBeat, BrokerStanding, ControlError, ElectionKind, InSyncProposal,
-    NOT_CONTROLLER, PartitionUsage, ProbeResult, UsageReport, check_reassignment,
+    NOT_CONTROLLER, PartitionUsage, ProbeResult, ReplicaLog, UsageReport, check_reassignment,
 };
 pub use self::alter_quotas::{QUOTA_ENTITY_TYPES, QuotaAlteration};
 pub use self::alter_settings::{AlterSettingsError, Alteration, SettingChange, without_effect};

@@ -4,7 +4,7 @@
 use core::time::Duration;
 
 use super::refusal::{DENIAL_REMEDY, MARGIN, RegistrationRefusal};
-use super::requests;
+use super::requests::{self, GivenUp};
 use crate::metadata::{Broker, ControllerNode, Image, METADATA_VERSION, metadata_level};
 use crate::protocol::messages::assign_replicas_to_dirs::AssignReplicasToDirsResponse;
 use crate::protocol::messages::broker_heartbeat::{
@@ -16,7 +16,7 @@ use crate::protocol::messages::describe_quorum::DescribeQuorumResponse;
 use crate::protocol::{
     ApiKey, Array, Call, CallFailure, CallResponse, CallResult, DecodeError, ErrorCode,
 };
-use crate::types::{BrokerEpoch, Instant, Offset, Uuid};
+use crate::types::{BrokerEpoch, Instant, Offset, TopicPartition, Uuid};
 
 const RETRY_MIN: Duration = Duration::from_millis(5);
 const RETRY_MAX: Duration = Duration::from_millis(160);
@@ -76,6 +76,7 @@ enum CatchUp {
 pub struct Lifecycle {
     /// The registration to send. Its `epoch` is that of the broker's previous run.
     broker: Option<Broker>,
+    given_up: Option<GivenUp>,
     controller: Option<ControllerNode>,
     is_controller_registered: bool,
     /// Whether the last cluster image had a controller with this id.
@@ -92,6 +93,8 @@ pub struct Lifecycle {
     /// Log index of the local metadata image whose replica directories were last reported to the
     /// controller.
     assigned: Option<u64>,
+    /// The last replica that was reported, while more are to come.
+    assigned_up_to: Option<TopicPartition>,
     /// The last local metadata image in which the controller knew the directory of every replica.
     /// Only topics changed since then need to be checked.
     fully_assigned: Option<Image>,
@@ -115,6 +118,12 @@ impl Lifecycle {
         session_timeout: Duration,
     ) -> Self {
         Self { broker, controller, heartbeat_interval, session_timeout, ..Self::default() }
+    }
+
+    /// Adds the replicas that the operator has given up to the broker's registration.
+    #[must_use]
+    pub fn giving_up(self, given_up: Option<GivenUp>) -> Self {
+        Self { given_up, ..self }
     }
 
     /// Whether `image` contains this process's registration. If so, it also contains all metadata
@@ -155,6 +164,8 @@ impl Lifecycle {
         (self.retry_at, self.retry_after) = (None, Duration::ZERO);
         self.heartbeat_at = now;
         self.refused_since = None;
+        // Only the old controller knows the directories that it has refused.
+        self.assigned = None;
     }
 
     /// The call that is due, if any. Its result goes to [`Lifecycle::answered`].
@@ -171,7 +182,11 @@ impl Lifecycle {
     fn choose_call(&mut self, now: Instant, facts: &NodeFacts<'_>) -> Option<Call> {
         let version = facts.cluster.feature_level(METADATA_VERSION);
         if let Some(broker) = self.broker.as_ref().filter(|_| self.epoch.is_none()) {
-            return Some(requests::register_broker(facts.cluster.cluster_id, broker));
+            return Some(requests::register_broker(
+                facts.cluster.cluster_id,
+                broker,
+                self.given_up.as_ref(),
+            ));
         }
         // As in Kafka, a running controller registers again after UnregisterController.
         let own = self.controller.as_ref();
@@ -195,14 +210,15 @@ impl Lifecycle {
             return self.controller.as_ref().map(requests::register_controller);
         }
         let (node, epoch, local) = (self.broker.as_ref()?.id, self.epoch?, facts.local?);
+        let continues = self.assigned_up_to.is_some();
         if version < metadata_level::DIRECTORIES
-            || self.assigned.replace(local.at.index) == Some(local.at.index)
+            || !continues && self.assigned.replace(local.at.index) == Some(local.at.index)
         {
             return None;
         }
         let changed = local.topics_changed_from(self.fully_assigned.as_ref());
-        let call = requests::assign_directories(node, epoch, &changed);
-        if call.is_none() {
+        let call = requests::assign_directories(node, epoch, &changed, &mut self.assigned_up_to);
+        if call.is_none() && !continues {
             self.fully_assigned = Some(local.clone());
         }
         call

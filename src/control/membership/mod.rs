@@ -18,4 +18,4 @@ pub use self::forgotten::{forgotten_replicas, stray_marks};
 pub use self::history::forgotten_history;
 pub use self::lifecycle::{Lifecycle, LifecycleNotice, NodeFacts};
 pub use self::projection::{Projection, removed_topics};
-pub use self::requests::{describe_quorum, high_watermark};
+pub use self::requests::{GivenUp, describe_quorum, high_watermark};

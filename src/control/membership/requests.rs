@@ -13,13 +13,37 @@ use crate::protocol::messages::describe_quorum::{
 };
 use crate::protocol::messages::{broker_registration, controller_registration};
 use crate::protocol::{Array, Call, CallResponse};
-use crate::types::{BrokerEpoch, ClusterId, NodeId, Offset, Uuid};
+use crate::types::{BrokerEpoch, ClusterId, ColdSort as _, NodeId, Offset, TopicPartition, Uuid};
 
 /// Maximum directory assignments per request; Kafka's controller rejects more.
 const ASSIGNMENTS_MAX: usize = 2250;
 
-/// Builds a `BrokerRegistration` request. `broker.epoch` is the previous run's epoch, or -1.
-pub(super) fn register_broker(cluster_id: ClusterId, broker: &Broker) -> Call {
+/// The replicas that the operator has given up before this start.
+#[derive(Clone, Debug)]
+pub struct GivenUp {
+    pub replicas: Vec<TopicPartition>,
+    /// The previous epoch with which the broker would register if it had only the other replicas.
+    pub epoch: BrokerEpoch,
+}
+
+/// Builds a `BrokerRegistration` request. `broker.epoch` is the previous run's epoch, or negative.
+/// It speaks for all replicas, since not every controller reads `given_up`.
+pub(super) fn register_broker(
+    cluster_id: ClusterId,
+    broker: &Broker,
+    given_up: Option<&GivenUp>,
+) -> Call {
+    let partitions = given_up.iter().flat_map(|it| &it.replicas).map(|id| {
+        broker_registration::GivenUpPartition {
+            topic_id: id.topic,
+            partition_index: id.partition.get(),
+        }
+    });
+    let partitions = Vec::from_iter(partitions);
+    let given_up = given_up.map(|it| broker_registration::GivenUpReplicas {
+        previous_broker_epoch: it.epoch.get(),
+        partitions: Array::new(&partitions),
+    });
     let (listeners, features) = described!(broker, broker_registration, Listener, Feature);
     let mut directories: Vec<Uuid> = broker.online_directories().collect();
     directories.sort_unstable();
@@ -33,6 +57,7 @@ pub(super) fn register_broker(cluster_id: ClusterId, broker: &Broker) -> Call {
         is_migrating_zk_broker: false,
         log_dirs: Array::new(&directories),
         previous_broker_epoch: broker.epoch.get(),
+        millstream_given_up: Array::new(given_up.as_slice()),
     };
     Call::new(3..=4, &request)
 }
@@ -51,21 +76,29 @@ pub(super) fn register_controller(node: &ControllerNode) -> Call {
 
 /// Builds the request that reports replicas whose directory differs from the controller's record.
 /// Returns `None` if no replica differs.
+///
+/// The request has the replicas after `cursor`, which is left set if more are to come. Replicas that
+/// the controller refuses thus keep no others waiting.
 pub(super) fn assign_directories(
     node: NodeId,
     epoch: BrokerEpoch,
     topics: &[&Arc<Topic>],
+    cursor: &mut Option<TopicPartition>,
 ) -> Option<Call> {
-    let all = topics.iter().flat_map(|topic| (0..).zip(&topic.partitions).map(|it| (topic.id, it)));
-    let wrong = all.filter(|(_, (_, state))| {
-        state.log_directory != Uuid::ZERO && state.log_directory != state.directory_of(node)
+    let wrong = topics.iter().flat_map(|topic| topic.states()).filter(|(id, state)| {
+        Some(*id) > *cursor
+            && state.log_directory != Uuid::ZERO
+            && state.log_directory != state.directory_of(node)
     });
+    let mut wrong = Vec::from_iter(wrong);
+    wrong.cold_sort_by_key(|(id, _)| *id);
+    *cursor = (wrong.len() > ASSIGNMENTS_MAX).then(|| wrong[ASSIGNMENTS_MAX - 1].0);
     let mut sorted = BTreeMap::<(Uuid, Uuid), Vec<PartitionData>>::new();
-    for (topic, (partition_index, state)) in wrong.take(ASSIGNMENTS_MAX) {
+    for (id, state) in wrong.into_iter().take(ASSIGNMENTS_MAX) {
         sorted
-            .entry((state.log_directory, topic))
+            .entry((state.log_directory, id.topic))
             .or_default()
-            .push(PartitionData { partition_index });
+            .push(PartitionData { partition_index: id.partition.get() });
     }
     let mut topics = BTreeMap::<Uuid, Vec<TopicData<'_>>>::new();
     for (&(directory, topic_id), partitions) in &sorted {

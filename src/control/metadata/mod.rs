@@ -29,6 +29,7 @@ pub use self::feature::{
     SHARE_VERSION, STREAMS_VERSION, TIERING_LEVEL, TRANSACTION_VERSION, UPKEEP_LEVEL,
     consequence_of_level, known_features, supported_features,
 };
+pub use self::feature::{MILLSTREAM_CRASHED, MILLSTREAM_LOG_REPORTS};
 pub use self::image::{ApplyError, Image, Topic};
 pub use self::journal::{JournalEntry, SnapshotFault};
 pub use self::kafka::{

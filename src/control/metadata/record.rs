@@ -149,7 +149,8 @@ pub struct PartitionState {
     pub removing_replicas: Vec<NodeId>,
     /// Replicas that are not in sync but have every committed record (KIP-966).
     pub eligible_leaders: Vec<NodeId>,
-    /// While the partition has no leader: the replica that led last. Otherwise empty.
+    /// The replica that leads or led last, and then the [witnesses](Self::witnesses). Empty while
+    /// the partition has a leader and no witness.
     pub last_known_eligible: Vec<NodeId>,
     /// The leader was elected uncleanly and has not reported its recovery yet (KIP-704).
     pub is_recovering: bool,
@@ -158,6 +159,12 @@ pub struct PartitionState {
 }
 
 impl PartitionState {
+    /// The replicas that have not been in sync since a leader was elected that may lack committed
+    /// records. They cut none to follow it. An unclean election ends that.
+    pub fn witnesses(&self) -> &[NodeId] {
+        self.last_known_eligible.get(1..).unwrap_or_default()
+    }
+
     pub fn is_reassigning(&self) -> bool {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
     }

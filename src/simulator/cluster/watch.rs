@@ -324,7 +324,9 @@ impl ClusterWorld<'_> {
     /// crash.
     fn elected_last_leader(&mut self, id: TopicPartition, state: &PartitionState, node: NodeId) {
         let leader = node_index(node).expect("a leader was elected");
-        let Some(synced) = self.seen.crashes.kept_in_crash(leader, id) else { return };
+        // A log that extends the last leader's leads in its place, and need not have crashed.
+        let running = self.nodes[leader].replica(id).map(|it| it.durable_end().offset);
+        let Some(synced) = self.seen.crashes.kept_in_crash(leader, id).or(running) else { return };
         let committed = self.seen.replicated(id);
         if self.holding(id) == Holding::Disk || synced >= committed {
             return;

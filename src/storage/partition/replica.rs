@@ -4,7 +4,7 @@
 
 use super::{LogEnd, Waiter, Waiting};
 use crate::log::ReadEnd;
-use crate::types::{Instant, NodeId, Offset, ShardId};
+use crate::types::{Instant, LeaderEpoch, NodeId, Offset, ShardId};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ReplicaRole {
@@ -51,6 +51,10 @@ pub struct Replica {
     /// Set once the replica has been empty or in sync since startup. Until then its data may come
     /// from an old backup.
     pub is_current: bool,
+    /// Set once the replica has been in sync with a leader since startup.
+    pub was_in_sync: bool,
+    /// The last leader epoch without a leader in which the log was reported to the controller.
+    pub reported_in: Option<LeaderEpoch>,
     /// Set if the replica's log directory is full. A leader then hands the partition over, and a
     /// follower reports the condition to its leader.
     pub lacks_space: bool,

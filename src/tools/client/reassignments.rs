@@ -243,11 +243,18 @@ pub fn elect_leaders(
             outcome(cluster, &answer, failure, response.error_code, None)?;
             let results =
                 response.replica_election_results.iter().flat_map(|it| it.partition_result);
+            let mut refused = Vec::new();
             for it in results.filter(|it| it.error_code != ErrorCode::ElectionNotNeeded.code()) {
                 let what = format!("could not elect a leader of {topic}-{}", it.partition_id);
-                failures
-                    .extend(outcome(cluster, &answer, what, it.error_code, it.error_message).err());
+                match outcome(cluster, &answer, what, it.error_code, it.error_message) {
+                    // A broker that has just started is about to report its log.
+                    Err(error) if error.code() == Some(ErrorCode::LeaderNotAvailable) => {
+                        return Err(error);
+                    }
+                    result => refused.extend(result.err()),
+                }
             }
+            failures.append(&mut refused);
             Ok(())
         })?;
     }

@@ -79,13 +79,16 @@ def doubled_controller(cluster):
 
 @case("chaos")
 def forgotten_mount(cluster):
-    """A node starts once on an empty directory, and then on its own again: both mishaps are reported."""
+    """A node starts once on an empty directory, and then on its own again. Its only replica waits for it."""
     node = cluster.found(PATIENT)[2]
     admin.create(cluster, "single", [[3]])
     admin.write(cluster, "single", "kept")
-    with faults.stopped(cluster, node):
-        node.settings["log.dirs"] = node.folder / "empty"
-    cluster.wait("a warning", lambda: cluster.controller().says("warn.*only replica of 1 partition"))
+    node.stop()
+    node.settings["log.dirs"] = node.folder / "empty"
+    node.start()
+    cluster.wait("its new vote", lambda: cluster.metadata(node) and cluster.voters().get(3) == node.identity("directory.id"))
+    cluster.wait("a warning", lambda: cluster.controller().says("warn.*only complete replica of 1 partition"))
+    expect("the leader without the disk", cluster.partition("single").leader_id, -1)
     node.stop()
     del node.settings["log.dirs"]
     node.start()

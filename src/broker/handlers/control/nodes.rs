@@ -18,7 +18,9 @@ use crate::protocol::messages::controller_registration::{
 };
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::control_error::{code_and_message, error_code};
-use crate::types::{BrokerEpoch, CollectTree as _, NodeId, Offset, ProducerId};
+use crate::types::{
+    BrokerEpoch, CollectTree as _, NodeId, Offset, PartitionIndex, ProducerId, TopicPartition,
+};
 
 fn endpoint(name: &str, host: &str, port: u16) -> Endpoint {
     Endpoint { name: name.to_owned(), host: host.to_owned(), port }
@@ -33,10 +35,18 @@ pub(crate) fn register_broker(
     let features = request.features.iter();
     let features = features
         .map(|it| (it.name.to_owned(), (it.min_supported_version, it.max_supported_version)));
+    let given_up = request.millstream_given_up.iter().next();
+    let previous_epoch =
+        given_up.map_or(request.previous_broker_epoch, |it| it.previous_broker_epoch);
+    let given_up = given_up.iter().flat_map(|it| it.partitions).map(|it| TopicPartition {
+        topic: it.topic_id,
+        partition: PartitionIndex::new(it.partition_index),
+    });
+    let given_up = Vec::from_iter(given_up);
     let broker = Broker {
         id: NodeId::new(request.broker_id),
         incarnation: request.incarnation_id,
-        epoch: BrokerEpoch::new(request.previous_broker_epoch),
+        epoch: BrokerEpoch::new(previous_epoch),
         endpoints: request.listeners.iter().map(|it| endpoint(it.name, it.host, it.port)).collect(),
         rack: request.rack.map(str::to_owned),
         log_directories: request.log_dirs.iter().map(DirectoryState::online).collect(),
@@ -48,7 +58,7 @@ pub(crate) fn register_broker(
         if request.is_migrating_zk_broker {
             return Err(ControlError::UnknownBroker);
         }
-        controller.register_broker(ctx.now, frame.connection, request.cluster_id, broker)
+        controller.register_broker(ctx.now, frame.connection, request.cluster_id, broker, &given_up)
     });
     ctx.respond(&BrokerRegistrationResponse {
         error_code: error_code(&result),

@@ -5,11 +5,11 @@ use crate::calls::arrays::next_array;
 use crate::calls::mirror_changes;
 use crate::controller::{
     ActiveController, Answer, BucketSwap, Command, ControlError, InSyncProposal, PartitionUsage,
-    UsageReport,
+    ReplicaLog, UsageReport,
 };
 use crate::protocol::messages::alter_partition::{
     AlterPartitionRequest, AlterPartitionResponse, MirrorItemRefusal, PartitionData,
-    PartitionResult, ShardUsage, TopicResult,
+    PartitionResult, ReportedLog, ShardUsage, TopicResult,
 };
 use crate::protocol::messages::assign_replicas_to_dirs::{
     self as assign, AssignReplicasToDirsRequest, AssignReplicasToDirsResponse,
@@ -17,7 +17,9 @@ use crate::protocol::messages::assign_replicas_to_dirs::{
 use crate::protocol::{Array, ErrorCode};
 use crate::request::context::{Context, Frame, Handled};
 use crate::request::control_error::error_code;
-use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, TopicPartition, Uuid};
+use crate::types::{
+    BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicPartition, Uuid,
+};
 
 /// A reason may quote a name from the source, and must fit a string of the response.
 const REASON_BYTES_MAX: usize = 1000;
@@ -41,6 +43,11 @@ pub(crate) fn alter(ctx: &mut Context<'_>, frame: &Frame<'_>, controller: InOffi
     }
     for usage in request.millstream_usage {
         controller.take_usage(ctx.now.instant, leader, &usage_report(&usage));
+    }
+    for it in request.millstream_logs {
+        let partition = PartitionIndex::new(it.partition_index);
+        let id = TopicPartition { topic: it.topic_id, partition };
+        controller.take_log(id, leader, LeaderEpoch::new(it.leader_epoch), replica_log(&it));
     }
     for it in request.millstream_bucket {
         let (name, value) = (it.name.to_owned(), it.value.to_owned());
@@ -84,6 +91,18 @@ fn change_mirrors(
         millstream_refusals: Array::new(&items),
         ..Default::default()
     })
+}
+
+fn replica_log(reported: &ReportedLog<'_>) -> ReplicaLog {
+    let epochs = reported.epochs.iter();
+    let epochs = epochs.map(|it| (LeaderEpoch::new(it.leader_epoch), Offset::new(it.start_offset)));
+    ReplicaLog {
+        start: Offset::new(reported.log_start_offset),
+        end: Offset::new(reported.log_end_offset),
+        high_watermark: Offset::new(reported.high_watermark),
+        epochs: epochs.collect(),
+        was_in_sync: reported.was_in_sync,
+    }
 }
 
 fn usage_report(usage: &ShardUsage<'_>) -> UsageReport {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use super::Boot;
 use crate::log::Finding;
+use crate::membership::GivenUp;
 use crate::metadata::{
     DirectoryState, Image, JournalEntry, LogIndex, MetadataRecord, PartitionState, RESTORED_EPOCH,
 };
@@ -60,8 +61,16 @@ impl Boot {
         if records.is_empty() && replacements.is_empty() {
             return self.clear_strays(prng, image, sources);
         }
+        let replicas = records.iter().filter_map(|record| match record {
+            &MetadataRecord::Partition { topic, partition, .. } => {
+                Some(TopicPartition { topic, partition })
+            }
+            _ => None,
+        });
+        let own = image.brokers.get(&self.node);
+        self.given_up = own.map(|it| GivenUp { replicas: replicas.collect(), epoch: it.epoch });
         records.extend(self.amended_broker(prng, &image, &replacements, epoch));
-        self.has_lost_records = true;
+        self.has_lost_records |= !replacements.is_empty();
         let image = self.apply_before_recovery(&image, records);
         self.amended = Some((Arc::clone(&image), sources));
         self.begin_journal(image);

@@ -24,6 +24,7 @@ use crate::consensus::METADATA_DIRECTORY;
 use crate::io::{
     DirectoryEntry, DiskDone, DiskError, DiskOp, DiskRequest, DiskResult, EntryKind, FileName,
 };
+use crate::membership::GivenUp;
 use crate::metadata::{CarriedRecord, DirectoryState, Image, SnapshotFault};
 use crate::prng::Prng;
 use crate::store::{
@@ -184,6 +185,9 @@ pub struct Boot {
     is_closed: bool,
     /// Set if acknowledged records may have been lost before or during this startup.
     has_lost_records: bool,
+    /// Known only to the run that finds the operator's marks. If it ends before it has registered,
+    /// the stored registration makes the controller distrust all replicas.
+    pub(super) given_up: Option<GivenUp>,
     /// The paths in `log.dirs` other than the first.
     configured: Vec<FileName>,
     wals: Vec<(u64, FileName)>,
@@ -257,6 +261,7 @@ impl Boot {
             clean: false,
             is_closed: false,
             has_lost_records: false,
+            given_up: None,
             wals: Vec::new(),
             awaiting_lanes: None,
             doomed: Vec::new(),
@@ -287,7 +292,8 @@ impl Boot {
         self.clean
     }
 
-    /// Whether startup found all log directories and all acknowledged records.
+    /// Whether startup found all log directories, and all acknowledged records of the replicas that
+    /// the operator has not set aside.
     pub fn has_found_all(&self) -> bool {
         !self.has_lost_records && self.offline.is_empty()
     }

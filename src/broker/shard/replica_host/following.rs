@@ -6,14 +6,15 @@ use std::collections::BTreeMap;
 
 use super::ReplicaHost;
 use super::mirroring::Mirroring;
+use crate::config::Durability;
 use crate::metadata::Image;
 use crate::partitions::{PartitionService, ShardView, TierRequest};
 use crate::planted::{Bug, planted};
 use crate::protocol::ErrorCode;
 use crate::replication::{
     AwaitedAppend, ExtraConnection, FetchRelay, FetchedOffsets, FollowerLog, FollowerStep,
-    LogRepair, MoveThrottle, OffsetLookup, ReplicaFetcher, ReplicationFigures, ReplicationThrottle,
-    ReturningReplica, UnfitBatch,
+    LogRepair, LogReports, MoveThrottle, OffsetLookup, ReplicaFetcher, ReplicationFigures,
+    ReplicationThrottle, ReturningReplica, UnfitBatch,
 };
 use crate::shard::Effects;
 use crate::store::Store;
@@ -27,6 +28,9 @@ const THROTTLE_PAUSE_MAX: Duration = Duration::from_millis(500);
 const STEP_ASIDE_AFTER: Duration = Duration::from_millis(200);
 const ASIDE_PAUSE_MIN: Duration = Duration::from_millis(10);
 const ASIDE_PAUSE_MAX: Duration = Duration::from_millis(250);
+/// How long a witness keeps records that it does not know as committed, if the controller does not
+/// react. An earlier release never does.
+const OBJECTION_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Following {
@@ -37,6 +41,7 @@ pub(in crate::shard) struct Following {
     leaders: Map<TopicPartition, (NodeId, LeaderEpoch)>,
     pub(super) throttle: ReplicationThrottle,
     pub(super) moves: MoveThrottle,
+    pub(super) reports: LogReports,
     pub(in crate::shard) bytes_in: u64,
     pub(super) last_token: u64,
     /// Follows other clusters.
@@ -134,6 +139,7 @@ pub(super) struct FetcherHost<'a> {
     pub(super) fetcher: &'a mut ReplicaFetcher,
     throttle: &'a mut ReplicationThrottle,
     moves: &'a mut MoveThrottle,
+    reports: &'a mut LogReports,
     bytes_in: &'a mut u64,
     view: &'a ShardView,
     service: &'a mut PartitionService,
@@ -142,7 +148,7 @@ pub(super) struct FetcherHost<'a> {
 
 impl ReplicaHost<'_> {
     pub(super) fn fetcher_host(&mut self, now: Now, leader: NodeId) -> Option<FetcherHost<'_>> {
-        let Following { fetchers, throttle, moves, bytes_in, .. } = &mut *self.following;
+        let Following { fetchers, throttle, moves, reports, bytes_in, .. } = &mut *self.following;
         let fetcher = fetchers.get_mut(&leader)?;
         let Self { view, service, effects, .. } = self;
         Some(FetcherHost {
@@ -151,6 +157,7 @@ impl ReplicaHost<'_> {
             fetcher,
             throttle,
             moves,
+            reports,
             bytes_in,
             view,
             service,
@@ -295,6 +302,10 @@ impl FetcherHost<'_> {
         match ErrorCode::from_code(data.error_code) {
             // Ignore this response's high watermark, since the logs diverge (KAFKA-14704).
             Some(ErrorCode::None) if let Some((epoch, end)) = data.diverging => {
+                let lacked = self.log(slot).divergence(epoch, end).max(data.log_start);
+                if self.objects(id, slot, lacked, data.high_watermark) {
+                    return;
+                }
                 // An electable replica has all records that the leader has deleted.
                 let start = if self.is_electable(id) { Offset::ZERO } else { data.log_start };
                 match self.log(slot).diverged(epoch, end, start) {
@@ -438,6 +449,10 @@ impl FetcherHost<'_> {
             let position = self.log(slot).position(start);
             return self.fetcher.set_step(id, FollowerStep::Fetch(position));
         }
+        if lookup == OffsetLookup::LogEnd && offset.is_some_and(|it| self.objects(id, slot, it, it))
+        {
+            return;
+        }
         match offset.map(|offset| self.log(slot).out_of_range(lookup, offset)) {
             Some(Some(LogRepair::BeginAnew(start)))
                 if lookup == OffsetLookup::LogStart
@@ -486,6 +501,48 @@ impl FetcherHost<'_> {
     fn ask_bucket(&mut self, id: TopicPartition) {
         self.service.outbound().tier_requests.push(TierRequest::SkipUploaded(id));
         self.fetcher.set_step(id, FollowerStep::Rest);
+    }
+
+    /// Returns whether this replica is a witness that keeps its records from `lacked` on, which the
+    /// leader lacks. It then tells the controller. `committed` is the leader's high watermark.
+    #[cold]
+    fn objects(
+        &mut self,
+        id: TopicPartition,
+        slot: u32,
+        lacked: Offset,
+        committed: Offset,
+    ) -> bool {
+        let (log, view) = (self.log(slot), self.view);
+        let state = view.image.partition(id);
+        // With these settings, the topic's owner has accepted such a loss.
+        let may_lose = view.topics.by_id(id.topic).is_none_or(|it| {
+            it.settings.unclean_election || it.settings.durability == Durability::Memory
+        });
+        let lacked = lacked.max(log.start);
+        let Some(state) = state.filter(|it| {
+            it.witnesses().contains(&view.identity.node) && !may_lose && lacked < log.end
+        }) else {
+            return false;
+        };
+        if lacked < log.high_watermark {
+            self.reports.want(self.now.instant, id, state.leader_epoch);
+            let why = "that leader lacks committed records, which this node keeps: see \
+                       \"Conflicting replicas\" in the manual";
+            self.back_off(id, &why);
+            return true;
+        }
+        // A crash sets the high watermark back, so the records may be committed all the same. While
+        // the leader has committed none in their place, the controller can still prefer this log.
+        let reported_in = self.service.partition(slot).replica.reported_in;
+        let has_lost = reported_in.is_some_and(|it| it.get() == state.leader_epoch.get() - 1);
+        let is_open = !has_lost
+            && committed <= lacked
+            && self.reports.want(self.now.instant, id, state.leader_epoch) < OBJECTION_MAX;
+        if is_open {
+            self.back_off(id, &"the controller is yet to compare the two logs");
+        }
+        is_open
     }
 
     /// Repairs a log that has records which the leader lacks.

@@ -6,6 +6,7 @@ mod fetching;
 mod following;
 mod health;
 mod leading;
+mod log_reports;
 mod mirroring;
 mod repair;
 mod roles;
@@ -57,6 +58,7 @@ pub(super) fn deadline(
 ) -> Option<Instant> {
     let others = [
         following.deadline(),
+        following.reports.deadline(),
         service.store().scrubbing_deadline(),
         usage::deadline(view, service.leading()),
         service.leading().disks.meter.deadline(),
@@ -80,6 +82,9 @@ impl ReplicaHost<'_> {
             self.report_usage(now);
         }
         self.tick_following(now);
+        if self.following.reports.deadline().is_some_and(|due| due <= now.instant) {
+            self.report_logs(now);
+        }
         self.service.store_mut().tick_scrubbing(now.instant);
     }
 

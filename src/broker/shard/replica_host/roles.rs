@@ -1,7 +1,7 @@
 //! Makes each replica a leader or a follower according to the image.
 
 use super::Following;
-use crate::metadata::PartitionState;
+use crate::metadata::{NO_LEADER, PartitionState};
 use crate::partitions::{PartitionService, ShardView};
 use crate::planted::{Bug, planted};
 use crate::replication::{LeaderPolicy, Leadership};
@@ -44,7 +44,9 @@ impl Roles<'_> {
         }
         let replica = &mut self.service.partition_mut(slot).replica;
         replica.are_all_in_sync = state.in_sync_replicas.len() == state.replicas.len();
-        replica.is_current |= state.in_sync_replicas.contains(&self.view.identity.node);
+        let is_listed = state.in_sync_replicas.contains(&self.view.identity.node);
+        replica.is_current |= is_listed;
+        replica.was_in_sync |= is_listed && state.leader != NO_LEADER;
         if state.leader != self.view.identity.node {
             self.follow(now, slot, id, state);
         } else if state.is_recovering && self.service.partition(slot).awaits_comparison() {
@@ -112,6 +114,9 @@ impl Roles<'_> {
             && self.view.image.brokers.get(&own).is_some_and(|it| it.is_shutting_down);
         let leader = Some((state.leader, state.leader_epoch))
             .filter(|_| state.leader.get() >= 0 && !is_leaving);
+        if state.leader == NO_LEADER && state.replicas.len() > 1 {
+            self.following.reports.want(now.instant, id, state.leader_epoch);
+        }
         if leader.is_some() && self.following.leader_of(id) == leader {
             return;
         }

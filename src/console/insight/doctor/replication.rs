@@ -77,8 +77,8 @@ fn partitions(overview: &Overview) -> Vec<Diagnosis> {
             Ailment::Offline => (
                 Problem,
                 "clients wait",
-                "start their brokers. If those are lost, `millstream cluster elect-leaders \
-                 --unclean` continues with fewer records",
+                "start their brokers, with their disks mounted. If those are lost, `millstream \
+                 cluster elect-leaders --unclean` continues with fewer records",
             ),
             Ailment::BelowMinInSync => (
                 Problem,

@@ -1,11 +1,12 @@
 //! Derives a partition's next state: in-sync replicas, completion of a reassignment, eligible
 //! leaders, the leader and its epoch. Every partition change goes through this module.
 
+use super::replica_log::{ReportedLogs, longest_extension, most_complete};
 use crate::controller::maintenance::{choose_leader, is_in_maintenance};
 use crate::controller::placement::first_directory;
 use crate::metadata::{
-    ELIGIBLE_LEADERS_VERSION, IN_SYNC_MIN_SETTING, Image, METADATA_VERSION, NO_LEADER,
-    PartitionState, Topic, metadata_level, resource_type,
+    ELIGIBLE_LEADERS_VERSION, IN_SYNC_MIN_SETTING, Image, METADATA_VERSION, MILLSTREAM_CRASHED,
+    MILLSTREAM_LOG_REPORTS, NO_LEADER, PartitionState, Topic, metadata_level, resource_type,
 };
 use crate::planted::{Bug, planted};
 use crate::types::{LeaderEpoch, NodeId};
@@ -17,16 +18,39 @@ const UNCLEAN_SETTING: &str = "unclean.leader.election.enable";
 pub(super) struct ElectionSettings {
     pub(super) in_sync_min: usize,
     pub(super) allows_unclean: bool,
+    /// False while a voter is Kafka or an earlier release, which would take a witness for the last
+    /// leader.
+    pub(super) has_witnesses: bool,
 }
 
 /// Decides changes of the partitions of one topic.
 #[derive(Clone, Copy)]
 pub(super) struct PartitionRules<'a> {
-    image: &'a Image,
+    pub(super) image: &'a Image,
     pub(super) settings: ElectionSettings,
     tracks_eligible: bool,
     /// A broker that has restarted and may have lost committed records.
     pub(super) lossy: Option<NodeId>,
+    /// The logs to elect by. Without them, an election that needs them leaves the partition without
+    /// a leader, for `comparison.rs` to finish.
+    pub(super) logs: Option<&'a ReportedLogs<'a>>,
+}
+
+/// Why replicas may lead a partition that has no running in-sync replica. The best reason is first.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum CandidateGroup {
+    /// By the metadata, they have all committed records.
+    Complete,
+    /// It led last, but has registered as having lost records.
+    LastLeader,
+    /// The operator allows an unclean election.
+    Any,
+}
+
+pub(super) struct Candidates {
+    pub(super) group: CandidateGroup,
+    /// Online, at least one, and in the order of the partition's replicas.
+    pub(super) replicas: Vec<NodeId>,
 }
 
 pub(super) fn without(nodes: &[NodeId], gone: &[NodeId]) -> Vec<NodeId> {
@@ -49,9 +73,10 @@ impl<'a> PartitionRules<'a> {
         let settings = ElectionSettings {
             in_sync_min: in_sync_min.unwrap_or(defaults.in_sync_min).max(1),
             allows_unclean: allows_unclean.unwrap_or(defaults.allows_unclean),
+            ..defaults
         };
         let tracks_eligible = image.feature_level(ELIGIBLE_LEADERS_VERSION) > 0;
-        Self { image, settings, tracks_eligible, lossy: None }
+        Self { image, settings, tracks_eligible, lossy: None, logs: None }
     }
 
     /// Whether a replica may lead and be in sync.
@@ -60,6 +85,27 @@ impl<'a> PartitionRules<'a> {
         broker.is_some_and(|it| {
             it.is_active() && it.has_online_directory(state.directory_of(replica))
         })
+    }
+
+    /// The online replicas `among`, in the order of the partition's replicas.
+    pub(super) fn online(&self, state: &PartitionState, among: &[NodeId]) -> Vec<NodeId> {
+        let replicas = state.replicas.iter().copied();
+        replicas.filter(|it| among.contains(it) && self.is_online(state, *it)).collect()
+    }
+
+    fn lists(&self, replica: NodeId, feature: &str) -> bool {
+        self.image.brokers.get(&replica).is_some_and(|it| it.features.contains_key(feature))
+    }
+
+    /// Kafka's brokers and earlier releases do not.
+    pub(super) fn reports_logs(&self, replica: NodeId) -> bool {
+        self.lists(replica, MILLSTREAM_LOG_REPORTS)
+    }
+
+    /// Whether a replica that the metadata calls complete cannot be from an old snapshot.
+    pub(super) fn is_beyond_doubt(&self, replica: NodeId, logs: &ReportedLogs<'_>) -> bool {
+        !self.lists(replica, MILLSTREAM_CRASHED)
+            || logs.iter().any(|(sender, log)| *sender == replica && log.was_in_sync)
     }
 
     /// Whether [`Self::settle`] might change the partition. A cheap check that saves cloning the
@@ -82,6 +128,10 @@ impl<'a> PartitionRules<'a> {
             }
         };
         state.directories = replicas.iter().map(directory).collect();
+        // A witness must not take the place of the last leader.
+        if state.last_known_eligible.first().is_some_and(|last| !replicas.contains(last)) {
+            state.last_known_eligible.clear();
+        }
         for list in [
             &mut state.in_sync_replicas,
             &mut state.eligible_leaders,
@@ -112,12 +162,12 @@ impl<'a> PartitionRules<'a> {
         next.in_sync_replicas = next.in_sync_replicas.iter().copied().filter(is_kept).collect();
         self.end_reassignment(&mut next);
         self.note_eligible(before, &mut next);
-        self.elect(&mut next);
+        let mut witnesses = before.witnesses().to_vec();
+        self.elect(before, &mut next, &mut witnesses);
         if next.leader == NO_LEADER {
             self.remember_last_leader(before, &mut next);
-        } else {
-            next.last_known_eligible.clear();
         }
+        self.list_witnesses(&mut next, witnesses);
         let is_safe = next.in_sync_replicas.len() >= self.in_sync_min(&next.replicas);
         if !self.tracks_eligible || is_safe && !planted(Bug::ControllerKeepsEligibleLeaders) {
             next.eligible_leaders.clear();
@@ -184,32 +234,105 @@ impl<'a> PartitionRules<'a> {
         choose_leader(self.image, in_sync.copied().filter(|it| self.is_online(state, *it)))
     }
 
-    fn elect(&self, state: &mut PartitionState) {
+    /// The best group of replicas that can lead a partition without a running in-sync replica.
+    pub(super) fn candidates(&self, state: &PartitionState) -> Option<Candidates> {
+        let may_lose = self.settings.allows_unclean || planted(Bug::ControllerElectsOutOfSync);
+        let last_leader = state.last_known_eligible.get(..1);
+        let groups = [
+            // Without KIP-966, the last in-sync replica stays listed while it is offline.
+            (CandidateGroup::Complete, Some(&state.in_sync_replicas[..])),
+            (CandidateGroup::Complete, Some(&state.eligible_leaders[..])),
+            (CandidateGroup::LastLeader, last_leader.filter(|_| state.eligible_leaders.is_empty())),
+            (CandidateGroup::Any, may_lose.then_some(&state.replicas[..])),
+        ];
+        groups.into_iter().find_map(|(group, among)| {
+            let replicas = self.online(state, among?);
+            (!replicas.is_empty()).then_some(Candidates { group, replicas })
+        })
+    }
+
+    /// Whether the choice among the candidates has to wait for the replicas' logs.
+    pub(super) fn needs_logs(&self, state: &PartitionState, candidates: &Candidates) -> bool {
+        let Candidates { group, replicas } = candidates;
+        let is_open = match group {
+            CandidateGroup::Complete => {
+                !state.witnesses().is_empty()
+                    || !replicas.iter().any(|it| self.is_beyond_doubt(*it, &[]))
+            }
+            CandidateGroup::LastLeader => true,
+            CandidateGroup::Any => replicas.len() > 1,
+        };
+        is_open && state.replicas.len() > 1 && self.reports_logs(replicas[0])
+    }
+
+    /// Chooses the leader, and says whether it may lack committed records that the operator has not
+    /// given up. `None` if the choice needs logs that are not there.
+    fn choose(&self, state: &PartitionState, candidates: &Candidates) -> Option<(NodeId, bool)> {
+        let Candidates { group, replicas } = candidates;
+        if !self.needs_logs(state, candidates) {
+            let sure = replicas.iter().find(|it| self.is_beyond_doubt(**it, &[]));
+            let sure = sure.filter(|_| *group == CandidateGroup::Complete);
+            return Some((*sure.unwrap_or(&replicas[0]), false));
+        }
+        let logs = self.logs?;
+        let best = most_complete(logs, replicas).unwrap_or(replicas[0]);
+        let is_doubted = match group {
+            // An earlier doubt lasts until all replicas have agreed with a leader.
+            CandidateGroup::Complete => {
+                !self.is_beyond_doubt(best, logs) || !state.witnesses().is_empty()
+            }
+            CandidateGroup::LastLeader => true,
+            CandidateGroup::Any => return Some((best, false)),
+        };
+        let leader = longest_extension(logs, best).unwrap_or(best);
+        Some((leader, is_doubted && !self.settings.allows_unclean && self.settings.has_witnesses))
+    }
+
+    fn elect(
+        &self,
+        before: &PartitionState,
+        state: &mut PartitionState,
+        witnesses: &mut Vec<NodeId>,
+    ) {
         if state.in_sync_replicas.contains(&state.leader) {
             return;
         }
-        let first_online = |among: &[NodeId]| {
-            let mut replicas = state.replicas.iter().copied();
-            replicas.find(|replica| among.contains(replica) && self.is_online(state, *replica))
-        };
-        let may_lose = self.settings.allows_unclean || planted(Bug::ControllerElectsOutOfSync);
-        let last_leader = match state.last_known_eligible[..] {
-            [last] if state.eligible_leaders.is_empty() => first_online(&[last]),
-            _ => None,
-        };
-        let unclean = last_leader.or_else(|| first_online(&state.replicas).filter(|_| may_lose));
-        if let Some(leader) = self.best_in_sync(state) {
+        let is_running = before.leader != NO_LEADER || state.in_sync_replicas.len() > 1;
+        if is_running && let Some(leader) = self.best_in_sync(state) {
             state.leader = leader;
-        } else if let Some(leader) = first_online(&state.eligible_leaders) {
-            (state.leader, state.in_sync_replicas) = (leader, vec![leader]);
-            state.eligible_leaders.retain(|replica| *replica != leader);
-        } else if let Some(leader) = unclean {
-            (state.leader, state.in_sync_replicas) = (leader, vec![leader]);
+            return;
+        }
+        let candidates = self.candidates(state);
+        let choice = candidates.and_then(|it| Some((it.group, self.choose(state, &it)?)));
+        let Some((group, (leader, is_doubted))) = choice else {
+            (state.leader, state.in_sync_replicas) = (NO_LEADER, Vec::new());
+            return;
+        };
+        (state.leader, state.in_sync_replicas) = (leader, vec![leader]);
+        state.eligible_leaders.retain(|replica| *replica != leader);
+        if group != CandidateGroup::Complete {
             state.eligible_leaders.clear();
             state.is_recovering = true;
-        } else {
-            state.leader = NO_LEADER;
+            witnesses.clear();
         }
+        if is_doubted {
+            witnesses.clone_from(&state.replicas);
+        }
+    }
+
+    /// Stores the witnesses that remain behind the last leader. Their list exists only with KIP-966.
+    fn list_witnesses(&self, next: &mut PartitionState, mut witnesses: Vec<NodeId>) {
+        let has_leader = next.leader != NO_LEADER;
+        let last = has_leader.then_some(next.leader).or(next.last_known_eligible.first().copied());
+        witnesses.retain(|it| {
+            next.replicas.contains(it) && !next.in_sync_replicas.contains(it) && Some(*it) != last
+        });
+        next.last_known_eligible = match last {
+            Some(last) if self.tracks_eligible && !(has_leader && witnesses.is_empty()) => {
+                [vec![last], witnesses].concat()
+            }
+            _ => Vec::new(),
+        };
     }
 
     /// For a partition that has lost its leader, records the replica to elect when it returns.

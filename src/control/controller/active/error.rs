@@ -1,6 +1,7 @@
 //! Errors with which the active controller rejects a request.
 
 use crate::controller::InvalidAssignment;
+use crate::types::NodeId;
 
 pub const NOT_CONTROLLER: &str = "the request has not reached an active controller: if this lasts, \
                                   check that a majority of the controllers is running";
@@ -50,6 +51,11 @@ pub enum ControlError {
     PreferredUnavailable,
     #[error("no replica is online: start one of their brokers")]
     NoReplicaAvailable,
+    #[error(
+        "broker {0} may have the most complete log, and has not reported it yet: try again, or \
+         stop that broker"
+    )]
+    LogUnreported(NodeId),
     #[error("{0}")]
     Assignment(InvalidAssignment),
     /// The reassignment would change the replication factor, but the request forbids that. Holds

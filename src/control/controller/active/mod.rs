@@ -6,12 +6,14 @@
 //! node loses leadership.
 
 mod balancing;
+mod comparison;
 mod election;
 mod error;
 mod lost_replicas;
 mod partitions;
 mod reassignment;
 mod registration;
+mod replica_log;
 mod sessions;
 #[cfg(test)]
 mod tests;
@@ -22,10 +24,13 @@ use std::sync::Arc;
 
 use self::balancing::ReplicaBalancer;
 pub use self::balancing::{PartitionUsage, UsageReport};
+use self::comparison::LogComparison;
 use self::election::ElectionSettings;
 pub use self::error::{ControlError, NOT_CONTROLLER};
+use self::lost_replicas::EmptyReplicas;
 pub use self::partitions::{ElectionKind, InSyncProposal};
 pub use self::reassignment::check_reassignment;
+pub use self::replica_log::ReplicaLog;
 use self::sessions::BrokerSession;
 pub use self::sessions::{BrokerBeat, BrokerStanding, ProbeResult};
 use super::{
@@ -35,7 +40,8 @@ use super::{
 use crate::config::{BrokerSettings, ClusterSettings};
 use crate::metadata::{
     ELIGIBLE_LEADERS_VERSION, IN_SYNC_MIN_SETTING, Image, Loader, METADATA_VERSION,
-    MILLSTREAM_REPLICATION, MetadataRecord, RecordEncoder, consequence_of_level, resource_type,
+    MILLSTREAM_LOG_REPORTS, MILLSTREAM_REPLICATION, MetadataRecord, RecordEncoder,
+    consequence_of_level, resource_type,
 };
 use crate::planted::{Bug, planted};
 use crate::prng::Prng;
@@ -79,6 +85,8 @@ pub struct ActiveController {
     rebalance_at: Option<Instant>,
     token_sweep: TokenSweep,
     balancer: ReplicaBalancer,
+    comparison: LogComparison,
+    empty_replicas: EmptyReplicas,
 }
 
 /// Leaves out the queued batches, whose records may be credentials.
@@ -109,6 +117,7 @@ impl ActiveController {
             defaults: ElectionSettings {
                 in_sync_min: of_file.in_sync_replicas_min as usize,
                 allows_unclean: of_file.unclean_election,
+                has_witnesses: true,
             },
             head: loader.clone(),
             prng,
@@ -126,6 +135,8 @@ impl ActiveController {
             idle_since: (log_end, now.instant),
             token_sweep: TokenSweep::default(),
             balancer: ReplicaBalancer::new(settings.balancing),
+            comparison: LogComparison::default(),
+            empty_replicas: EmptyReplicas::new(),
         };
         if loader.is_in_transaction() {
             controller.write(vec![RecordEncoder::abort_transaction()]);
@@ -147,6 +158,9 @@ impl ActiveController {
     pub fn set_quorum(&mut self, log_end: Offset, voters: &[NodeId]) {
         self.next_offset = log_end.plus(self.batches.iter().map(|it| it.len() as i64).sum());
         voters.clone_into(&mut self.voters);
+        let mut registered = voters.iter().filter_map(|id| self.head.image().controllers.get(id));
+        self.defaults.has_witnesses =
+            registered.all(|it| it.features.contains_key(MILLSTREAM_LOG_REPORTS));
     }
 
     /// Sets the incarnation id of the broker that runs in this process. If a different incarnation
@@ -184,6 +198,7 @@ impl ActiveController {
             self.rebalance_at = Some(now.after(interval.max(REBALANCE_PAUSE)));
         }
         self.tick_balancer(now);
+        self.tick_comparison(now);
         if self.idle_since.0 != self.next_offset {
             (self.idle_since, self.changed_at) = ((self.next_offset, now), now);
         } else if self.no_op_at().is_some_and(|due| due <= now) {
@@ -196,7 +211,10 @@ impl ActiveController {
     pub fn deadline(&self) -> Option<Instant> {
         let sweep_at = self.token_sweep.deadline(self.head());
         let all = [self.sessions_deadline(), self.rebalance_at, self.no_op_at(), sweep_at];
-        all.into_iter().flatten().chain(self.balancer.deadline()).min()
+        all.into_iter()
+            .chain([self.balancer.deadline(), self.comparison.deadline()])
+            .flatten()
+            .min()
     }
 
     /// When the next `NoOp` record is due. These records keep an idle log growing, so that a stuck

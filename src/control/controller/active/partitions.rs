@@ -3,10 +3,10 @@
 use super::election::PartitionRules;
 use super::{ActiveController, ControlError};
 use crate::controller::maintenance::is_in_maintenance;
-use crate::metadata::{NO_LEADER, PartitionState, metadata_level};
+use crate::metadata::{NO_LEADER, PartitionState};
 use crate::planted::{Bug, planted};
 use crate::trace::Event;
-use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, TopicPartition, Uuid};
+use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, TopicPartition};
 
 /// Maximum preferred leader elections per round, as in Kafka. Limits the number of partitions whose
 /// clients must find a new leader at the same time.
@@ -73,6 +73,9 @@ impl ActiveController {
     /// Writes a state produced by `settle`, unless it equals the current state.
     pub(super) fn write_partition(&mut self, id: TopicPartition, next: &PartitionState) {
         let before = self.head.image().partition(id).expect("the state was made from it");
+        if [before, next].iter().any(|it| it.leader == NO_LEADER && it.replicas.len() > 1) {
+            self.comparison.review_soon();
+        }
         if before == next {
             return;
         }
@@ -161,24 +164,24 @@ impl ActiveController {
     ///
     /// The partition is unknown, needs no election, or has no suitable replica.
     pub fn elect(&mut self, id: TopicPartition, kind: ElectionKind) -> Result<(), ControlError> {
-        let (mut rules, state) = self.partition(id)?;
+        let (rules, state) = self.partition(id)?;
         let preferred = rules.preferred(state);
-        let leader = match kind {
+        let next = match kind {
             ElectionKind::Preferred if state.leader != preferred => {
-                if !state.in_sync_replicas.contains(&preferred)
+                if state.leader == NO_LEADER
+                    || !state.in_sync_replicas.contains(&preferred)
                     || !rules.is_online(state, preferred)
                 {
                     return Err(ControlError::PreferredUnavailable);
                 }
-                preferred
+                rules.settle(state, PartitionState { leader: preferred, ..state.clone() })
             }
             ElectionKind::Unclean if state.leader == NO_LEADER => {
-                rules.settings.allows_unclean = true;
-                NO_LEADER
+                let next = self.with_empty_replicas(&rules, id, state);
+                rules.elect_uncleanly(&next, &self.comparison.logs_of(&rules, id, &next))?
             }
             _ => return Err(ControlError::ElectionNotNeeded),
         };
-        let next = rules.settle(state, PartitionState { leader, ..state.clone() });
         if next.leader == NO_LEADER {
             return Err(ControlError::NoReplicaAvailable);
         }
@@ -203,41 +206,5 @@ impl ActiveController {
             self.events.push(Event::Cluster(format!("elected {count} preferred leader(s)")));
         }
         count < PREFERRED_ELECTIONS_MAX
-    }
-
-    /// Records the log directory of a broker's replica. The caller must check the sender's broker
-    /// epoch first.
-    ///
-    /// # Errors
-    ///
-    /// The broker has no such replica.
-    pub fn assign_directory(
-        &mut self,
-        id: TopicPartition,
-        broker: NodeId,
-        directory: Uuid,
-    ) -> Result<(), ControlError> {
-        self.require_level(metadata_level::DIRECTORIES)?;
-        let (rules, state) = self.partition(id)?;
-        let index = state.replicas.iter().position(|replica| *replica == broker);
-        let index = index.ok_or(ControlError::NotReplica)?;
-        let registered = self.head().brokers.get(&broker).ok_or(ControlError::UnknownBroker)?;
-        let mut next = state.clone();
-        let old = core::mem::replace(&mut next.directories[index], directory);
-        // A replica that reappears after its directory was lost is empty. As leader it would make
-        // the other replicas truncate their whole logs.
-        let is_empty =
-            !registered.has_online_directory(old) && registered.has_online_directory(directory);
-        let is_lost = is_empty && rules.distrust(&mut next, broker);
-        let next = rules.settle(&next, next.clone());
-        self.write_partition(id, &next);
-        if is_lost && next.leader == NO_LEADER {
-            self.events.push(Event::ClusterProblem(format!(
-                "broker {broker} has lost the last in-sync replica of {}: set \
-                 unclean.leader.election.enable for the topic to continue with another replica",
-                self.name_of(id)
-            )));
-        }
-        Ok(())
     }
 }

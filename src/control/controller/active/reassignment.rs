@@ -39,7 +39,8 @@ pub fn check_reassignment(
 /// The replicas that could be elected without `unclean.leader.election.enable`.
 fn electable(state: &PartitionState) -> Vec<NodeId> {
     let complete = [&state.in_sync_replicas[..], &state.eligible_leaders].concat();
-    if complete.is_empty() { state.last_known_eligible.clone() } else { complete }
+    let last_leader = state.last_known_eligible.first().copied();
+    if complete.is_empty() { Vec::from_iter(last_leader) } else { complete }
 }
 
 fn started(

@@ -6,12 +6,14 @@ use super::{ActiveController, ControlError};
 use crate::config::Endpoint;
 use crate::controller::mirroring;
 use crate::metadata::{
-    Broker, ControllerNode, Image, METADATA_VERSION, RESTORED_EPOCH, RecordEncoder,
-    add_listeners_advice, metadata_level,
+    Broker, ControllerNode, Image, METADATA_VERSION, RecordEncoder, add_listeners_advice,
+    metadata_level,
 };
 use crate::planted::{Bug, planted};
 use crate::trace::Event;
-use crate::types::{BrokerEpoch, CollectTree as _, ConnectionId, NodeId, Now, Uuid};
+use crate::types::{
+    BrokerEpoch, CollectTree as _, ConnectionId, NodeId, Now, TopicPartition, Uuid,
+};
 
 /// Maximum size of a registration record. Every node keeps all registrations in memory.
 const REGISTRATION_BYTES_MAX: usize = 64 << 10;
@@ -88,8 +90,8 @@ impl ActiveController {
     /// Registers a broker and returns its new epoch.
     ///
     /// On input, `broker.epoch` describes the broker's data: it is the epoch of the previous run if
-    /// no records were lost since, [`RESTORED_EPOCH`] if the data was restored from a backup, and
-    /// -1 otherwise.
+    /// no records were lost since, `RESTORED_EPOCH` if the data was restored from a backup, and
+    /// -1 otherwise. It does not speak for the replicas that the operator has `given_up`.
     ///
     /// # Errors
     ///
@@ -101,6 +103,7 @@ impl ActiveController {
         connection: ConnectionId,
         cluster_id: &str,
         mut broker: Broker,
+        given_up: &[TopicPartition],
     ) -> Result<BrokerEpoch, ControlError> {
         let id = broker.id;
         if let Err(error) = self.check_broker(cluster_id, &broker) {
@@ -124,18 +127,16 @@ impl ActiveController {
             known => {
                 let old_epoch = known.map(|known| known.epoch);
                 self.displace(now.instant, id, broker.incarnation)?;
-                self.warn_of_emptied_disk(&broker);
                 self.warn_of_listeners(&broker);
                 let risk = mirroring::ignored_reset(self.head(), &broker.features);
                 self.events
                     .extend(risk.map(|it| Event::ClusterProblem(format!("broker {id} {it}"))));
-                if broker.epoch == RESTORED_EPOCH {
-                    self.distrust_restored(id);
-                }
+                self.distrust_replicas(&broker, given_up);
                 if old_epoch != Some(broker.epoch) && !planted(Bug::ControllerTrustsUncleanRestart)
                 {
                     self.settle_partitions(Some(id));
                 }
+                self.report_missing_disks(&broker);
                 // Use the record's offset as epoch: heartbeats then show if the broker has applied
                 // the record.
                 let kept = old_epoch.filter(|_| planted(Bug::ControllerKeepsBrokerEpoch));
@@ -150,19 +151,6 @@ impl ActiveController {
         }
         self.renew_session(now.instant, id, connection);
         Ok(broker.epoch)
-    }
-
-    fn warn_of_emptied_disk(&mut self, broker: &Broker) {
-        let (image, id) = (self.head(), broker.id);
-        let is_new = |it: &Broker| !it.log_directories.is_empty() && !it.shares_directory(broker);
-        let states = image.topics().flat_map(|topic| &topic.partitions);
-        let lost = states.filter(|state| state.replicas == [id]).count();
-        if lost > 0 && image.brokers.get(&id).is_some_and(is_new) {
-            self.events.push(Event::ClusterProblem(format!(
-                "broker {id} has none of its earlier log directories, which held the only replica of \
-                 {lost} partition(s): if that is not intended, stop it and check log.dirs and its mounts"
-            )));
-        }
     }
 
     fn check_broker(&self, cluster_id: &str, broker: &Broker) -> Result<(), ControlError> {

@@ -236,6 +236,11 @@ impl ActiveController {
         let may_unfence = broker.is_fenced && !broker.is_shutting_down;
         let is_millstream = broker.features.contains_key(MILLSTREAM_REPLICATION);
         let is_caught_up = beat.last_applied.get() >= beat.epoch.get();
+        // A broker is unfenced only once it has caught up, and never falls behind again. So this
+        // heartbeat is a late one, perhaps of an earlier run with the same epoch.
+        if !is_caught_up && !broker.is_fenced {
+            return Ok(BrokerStanding { is_caught_up, is_fenced: false, may_shut_down: false });
+        }
         self.renew_session(now.instant, id, connection).last_applied = beat.last_applied;
         // A heartbeat that is behind may be from an earlier run with the same epoch, whose disk has
         // been repaired since. Each heartbeat names all failed directories, so none is missed.

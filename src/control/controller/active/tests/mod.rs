@@ -1,6 +1,7 @@
 //! Test bench: a controller whose log commits immediately, and brokers modelled by their requests.
 
 mod balancing;
+mod comparisons;
 mod levels;
 mod mirrors;
 mod random;
@@ -111,7 +112,13 @@ impl ControlBench {
 
     fn register(&mut self, broker: &Broker) -> Result<BrokerEpoch, ControlError> {
         let cluster = CLUSTER.to_string();
-        self.controller.register_broker(self.now, connection_of(broker), &cluster, broker.clone())
+        self.controller.register_broker(
+            self.now,
+            connection_of(broker),
+            &cluster,
+            broker.clone(),
+            &[],
+        )
     }
 
     fn start_as(&mut self, id: i32, change: impl FnOnce(&mut Broker)) {

@@ -14,7 +14,7 @@ const TWO_IN_SYNC: &[&str] = &["min.insync.replicas=2"];
 
 impl ControlBench {
     /// Creates the topic `t` with one partition.
-    fn assign(&mut self, replicas: &[i32]) -> TopicPartition {
+    pub(super) fn assign(&mut self, replicas: &[i32]) -> TopicPartition {
         let assignments = vec![(0, nodes(replicas))];
         let topic = NewTopic {
             name: "t".into(),
@@ -39,7 +39,7 @@ impl ControlBench {
         lists.map(|list| list.iter().map(ToString::to_string).collect::<String>()).join("/")
     }
 
-    fn sync(&mut self, id: TopicPartition, members: &[i32]) -> Result<(), ControlError> {
+    pub(super) fn sync(&mut self, id: TopicPartition, members: &[i32]) -> Result<(), ControlError> {
         let proposal = self.proposal(id, &nodes(members));
         self.controller.alter_in_sync(id, &proposal).map(drop)
     }
@@ -103,7 +103,8 @@ fn invalid_registrations_are_refused_and_change_nothing() {
     assert!(refusal(|it| it.features.clear()).contains("metadata.version"));
     assert!(refusal(|it| _ = it.features.remove(STREAMS_VERSION)).contains("streams.version=1"));
     let stranger = bench.process(2);
-    let refused = bench.controller.register_broker(bench.now, ConnectionId::new(0), "x", stranger);
+    let refused =
+        bench.controller.register_broker(bench.now, ConnectionId::new(0), "x", stranger, &[]);
     assert_eq!(refused, Err(ControlError::OtherCluster("x".into())));
     let stale = bench.controller.allocate_producer_ids(NodeId::new(1), BrokerEpoch::new(0));
     assert_eq!(stale, Err(ControlError::StaleBrokerEpoch));
@@ -345,8 +346,8 @@ fn an_emptied_last_replica_does_not_erase_the_others() {
         bench.sync(id, &[1]).unwrap();
         bench.kill(1);
         bench.start_as(1, |it| it.log_directories[0].id = new_disk);
-        bench.controller.assign_directory(id, NodeId::new(1), new_disk).unwrap();
-        assert_eq!(bench.show(id), "21/-1//");
+        bench.controller.assign_directory(id, NodeId::new(1), new_disk).unwrap_err();
+        assert_eq!(bench.state(id).leader, NO_LEADER);
         bench.controller.elect(id, ElectionKind::Unclean).unwrap();
         assert_eq!(bench.show(id), "21/2/2/");
     }
