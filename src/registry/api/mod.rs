@@ -19,8 +19,8 @@ pub use self::call::RestCall;
 use self::call::RestRoute;
 pub(crate) use self::call::{Freshness, RequestedChange};
 pub use self::error::{RestCode, RestError};
-pub(crate) use self::settings::CONFIG_FIELDS;
 pub use self::settings::LEVELS;
+pub(crate) use self::settings::{CONFIG_FIELDS, is_set};
 pub use self::tasks::{ParserResult, ParserResults, ParserTask, SharedSource, TaskParser};
 use crate::catalog::{Catalog, CatalogRecord, to_json};
 

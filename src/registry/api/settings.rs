@@ -20,9 +20,10 @@ pub const LEVELS: [&str; 7] = [
     "FULL_TRANSITIVE",
     "NONE",
 ];
-/// The other fields that are stored. Only `normalize` has an effect.
-pub(crate) const CONFIG_FIELDS: [&str; 9] = [
-    "normalize",
+/// The fields of a PUT that have an effect.
+pub(crate) const CONFIG_FIELDS: [&str; 2] = [NEW_LEVEL, "normalize"];
+/// Confluent's other fields, which `_schemas` may have from another registry. A PUT can only clear them.
+const FOREIGN_FIELDS: [&str; 8] = [
     "alias",
     "validateFields",
     "validateRules",
@@ -68,7 +69,18 @@ fn level_named(name: &Value) -> Option<&'static str> {
     LEVELS.into_iter().find(|it| name.as_str().is_some_and(|name| it.eq_ignore_ascii_case(name)))
 }
 
-/// Checks the body of a PUT, and drops its unknown fields.
+/// Whether a field with this value asks for anything. Clients send their unset fields too.
+pub(crate) fn is_set(value: &Value) -> bool {
+    match value {
+        Value::Null | Value::Bool(false) => false,
+        Value::String(text) => !text.is_empty(),
+        Value::Array(items) => !items.is_empty(),
+        Value::Object(members) => members.values().any(is_set),
+        Value::Bool(true) | Value::Number(_) => true,
+    }
+}
+
+/// Checks the body of a PUT. It must ask for nothing that has no effect.
 pub(super) fn config_update(
     mut fields: Map<String, Value>,
 ) -> Result<Map<String, Value>, RestError> {
@@ -78,9 +90,21 @@ pub(super) fn config_update(
             LEVELS.join(", ")
         ))
     };
-    fields.retain(|name, it| {
-        !it.is_null() && (name == NEW_LEVEL || CONFIG_FIELDS.contains(&&**name))
-    });
+    // A client may send back the answer to a GET, with a new level.
+    let has_level = fields.get(NEW_LEVEL).is_some_and(is_set);
+    fields.retain(|name, it| !it.is_null() && name != "subject" && !(has_level && name == LEVEL));
+    if fields.get(LEVEL).is_some_and(is_set) {
+        return Err(invalid());
+    }
+    let is_in_vain =
+        |(name, it): &(&String, &Value)| !CONFIG_FIELDS.contains(&name.as_str()) && is_set(it);
+    if let Some((name, _)) = fields.iter().find(is_in_vain) {
+        return Err(RestCode::BadRequest.because(format!(
+            "This registry does not support {name:.100}: only {} can be set",
+            CONFIG_FIELDS.join(" and ")
+        )));
+    }
+    fields.retain(|name, _| CONFIG_FIELDS.contains(&&**name) || FOREIGN_FIELDS.contains(&&**name));
     if let Some(level) = fields.get_mut(NEW_LEVEL) {
         *level = level_named(level).ok_or_else(invalid)?.into();
     }

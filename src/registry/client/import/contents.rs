@@ -8,7 +8,7 @@ use super::super::{
     RegistryClient, RestFailure, RestReference, RestSchema, RestVersion, SchemaLabel, in_parallel,
     references,
 };
-use crate::api::CONFIG_FIELDS;
+use crate::api::{CONFIG_FIELDS, is_set};
 use crate::schemas::ParsedSchema;
 
 /// A search of ids ends after this many unused ones in a row.
@@ -60,13 +60,10 @@ impl ScopeContents {
                 versions.insert(version, ListedVersion { stored, is_deleted });
             }
         }
-        let foreign_settings = Vec::from_iter(
-            config
-                .keys()
-                .filter(|it| *it != "compatibility" && !CONFIG_FIELDS.contains(&it.as_str()))
-                .cloned(),
-        );
-        config.retain(|name, _| !foreign_settings.contains(name));
+        let is_foreign = |name: &str| !CONFIG_FIELDS.contains(&name);
+        let left_out = config.iter().filter(|(name, value)| is_foreign(name) && is_set(value));
+        let foreign_settings = Vec::from_iter(left_out.map(|(name, _)| name.clone()));
+        config.retain(|name, _| !is_foreign(name));
         Ok(Self { config, foreign_settings, mode, versions, withheld })
     }
 }
