@@ -48,6 +48,7 @@ def serve(binary: str, folder: Path) -> subprocess.Popen[bytes]:
         f"listeners=SASL_SSL://127.0.0.1:{PORT}",
         f"log.dirs={folder}/data",
         f"admin.listen={ADMIN}",
+        "admin.login.enable=false",
         "cores=1",
         f"socket.listen.backlog.size={CLIENTS}",
         f"ssl.keystore.location={folder}/store.pem",

@@ -137,7 +137,8 @@ extraVolumes: []
 extraVolumeMounts: []
 
 metrics:
-  # A Secret with a bearer token for /metrics under the key "token". With it, SASL or ACLs, /metrics needs a login.
+  # A Secret with a bearer token for /metrics under the key "token". With it, SASL, ACLs or required client
+  # certificates, /metrics needs a login.
   tokenSecretName: ""
   # These two need the Prometheus operator.
   serviceMonitor:

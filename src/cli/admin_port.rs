@@ -44,6 +44,8 @@ pub(super) struct AdminPortOptions {
 enum Scheme {
     /// Without TLS. A login is sent only over loopback.
     Unnamed,
+    /// Without TLS, at an address that the user has not named. No login is sent.
+    Found,
     /// The address starts with `http://`, which permits a login without TLS.
     Http,
     Https,
@@ -62,6 +64,7 @@ pub(super) struct AdminPort {
     connector: Arc<Connector>,
     /// The value of the header `authorization`.
     login: Option<Secret>,
+    broker_hosts: Vec<String>,
 }
 
 impl AdminPortOptions {
@@ -82,8 +85,16 @@ impl AdminPortOptions {
         let connector = settings.connector()?;
         let login = login(&settings, &connector)?;
         let (addresses, timeout) = (Some(addresses), self.timeout);
-        Ok(AdminAccess { addresses, usual, timeout, connector, login }.named_ports())
+        let broker_hosts = broker_hosts(&settings);
+        Ok(AdminAccess { addresses, usual, timeout, connector, login, broker_hosts }.named_ports())
     }
+}
+
+fn broker_hosts(settings: &ClientSettings) -> Vec<String> {
+    let addresses = settings.broker_addresses().unwrap_or_else(|| "localhost:9092".to_owned());
+    let host =
+        |address: &str| Some(address.rsplit("://").next()?.trim().rsplit_once(':')?.0.to_owned());
+    addresses.split(',').filter_map(host).collect()
 }
 
 /// Returns the value of the header `authorization`.
@@ -107,6 +118,8 @@ pub(super) struct AdminAccess {
     timeout: u64,
     connector: Arc<Connector>,
     login: Option<Secret>,
+    /// The names that the certificate of a port on loopback may have instead of that address.
+    broker_hosts: Vec<String>,
 }
 
 impl AdminAccess {
@@ -122,7 +135,8 @@ impl AdminAccess {
             settings.ask_for_password()?;
             connector = settings.connector()?;
         }
-        Ok(Self { addresses, usual, timeout: TIMEOUT_SECONDS, connector, login })
+        let broker_hosts = broker_hosts(&settings);
+        Ok(Self { addresses, usual, timeout: TIMEOUT_SECONDS, connector, login, broker_hosts })
     }
 
     pub(super) fn named_ports(&self) -> Vec<AdminPort> {
@@ -132,8 +146,8 @@ impl AdminAccess {
     /// Returns a client for an address that the user has not named. It gives up soon and silently,
     /// and logs in only over TLS, since another program may have the port.
     pub(super) fn found_port(&self, address: &str) -> AdminPort {
-        let login = self.login.clone().filter(|_| self.usual != Scheme::Unnamed);
-        AdminPort { timeout: 1, login, ..self.port(address) }
+        let scheme = if self.usual == Scheme::Unnamed { Scheme::Found } else { self.usual };
+        AdminPort { timeout: 1, scheme, ..self.port(address) }
     }
 
     fn port(&self, address: &str) -> AdminPort {
@@ -144,7 +158,8 @@ impl AdminAccess {
         };
         let (connector, login) = (Arc::clone(&self.connector), self.login.clone());
         let admin = admin.trim_end_matches('/').to_owned();
-        AdminPort { admin, scheme, timeout: self.timeout, connector, login }
+        let broker_hosts = self.broker_hosts.clone();
+        AdminPort { admin, scheme, timeout: self.timeout, connector, login, broker_hosts }
     }
 }
 
@@ -217,7 +232,9 @@ impl AdminPort {
 
     fn not_http(&self) -> String {
         let admin = &self.admin;
-        if matches!(self.scheme, Scheme::Unnamed | Scheme::Http) && self.speaks_tls() {
+        if matches!(self.scheme, Scheme::Unnamed | Scheme::Found | Scheme::Http)
+            && self.speaks_tls()
+        {
             return format!("{admin} speaks TLS: add --tls, --tls-ca FILE or --profile NAME");
         }
         format!("{admin} is not an admin port: it does not speak HTTP")
@@ -242,27 +259,38 @@ impl AdminPort {
 
     fn ask(&self, path: &str) -> io::Result<HttpResponse> {
         let has_tls = matches!(self.scheme, Scheme::Https | Scheme::HttpsIfOffered);
-        match self.get(path, has_tls) {
+        match self.get(&self.admin, path, has_tls) {
             Err(error)
                 if self.scheme == Scheme::HttpsIfOffered
                     && is_without_tls(&error)
                     && !self.speaks_tls() =>
             {
-                self.get(path, false)
+                self.get(&self.admin, path, false)
             }
+            Err(error) if tls_failure(&error).is_some() => self.get_as_broker(path).ok_or(error),
             response => response,
         }
     }
 
-    fn get(&self, path: &str, has_tls: bool) -> io::Result<HttpResponse> {
+    /// By default the port listens on loopback, with a certificate for the broker's host.
+    fn get_as_broker(&self, path: &str) -> Option<HttpResponse> {
+        let address = self.admin.parse().ok().filter(|it: &SocketAddr| it.ip().is_loopback())?;
+        let ask = |host| self.get(&format!("{host}:{}", address.port()), path, true).ok();
+        self.broker_hosts.iter().find_map(ask)
+    }
+
+    /// `authority` is the `HOST:PORT` for the certificate's check and for the header `Host`.
+    fn get(&self, authority: &str, path: &str, has_tls: bool) -> io::Result<HttpResponse> {
         let stream = self.connect()?;
         let may_log_in = match self.scheme {
             Scheme::Unnamed => stream.peer_addr()?.ip().is_loopback(),
+            Scheme::Found => false,
             Scheme::Http => true,
             Scheme::Https | Scheme::HttpsIfOffered => has_tls,
         };
         let login = self.login.as_ref().filter(|_| may_log_in);
-        let (tls, target) = (self.connector.tls().filter(|_| has_tls), self.admin.clone() + path);
+        let (tls, target) =
+            (self.connector.tls().filter(|_| has_tls), format!("{authority}{path}"));
         let (status, body) = http_get(stream, tls, &target, login.map(|it| &*it.0))?.unzip();
         Ok(HttpResponse { status, body: body.unwrap_or_default(), had_login: login.is_some() })
     }

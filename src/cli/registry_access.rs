@@ -211,8 +211,11 @@ fn discover(cluster: &mut Cluster) -> Result<Vec<RegistryUrl>, CliError> {
             Ok(settings) => {
                 let value =
                     |name: &str| settings.iter().find(|it| it.name == name)?.value.as_deref();
-                let has_tls =
-                    value("admin.ssl.enable").is_some_and(|it| it.eq_ignore_ascii_case("true"));
+                // Without the setting, the registry has TLS if a listener has.
+                let has_tls = value("admin.ssl.enable")
+                    .map_or(cluster.connector().tls().is_some(), |it| {
+                        it.eq_ignore_ascii_case("true")
+                    });
                 let found =
                     value("schema.registry.listen").and_then(listen_address).and_then(|listen| {
                         let reachable = reachable_at(listen, host_of(&address))?;

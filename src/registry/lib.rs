@@ -8,6 +8,7 @@ pub mod catalog;
 pub mod client;
 mod follower;
 mod log;
+mod on_demand;
 mod service;
 mod validation;
 mod worker;
@@ -20,5 +21,6 @@ use millstream_server as runtime;
 use millstream_settings::config;
 use millstream_wire::{protocol, types};
 
+pub use self::on_demand::follow_on_demand;
 pub use self::service::Registry;
 pub use self::worker::{SchemaWorker, run_worker};

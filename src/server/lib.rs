@@ -75,7 +75,7 @@ pub use processors::ThreadPlacement;
 pub use refusal::Refusal;
 pub use registry_link::{RegistryLink, SchemasWhereabouts, WaitingBatch};
 pub use ring::{Completion, Ring, RingOp};
-pub use security::Security;
+pub use security::{Security, ViewerAction};
 pub use status::{
     ApiStatus, CertificateStatus, CoreStatus, DelayedRequests, Durations, FailingRequests,
     MemberStatus, SharePartitionStatus, SlowStatus, Status, TieringStatus,

@@ -21,6 +21,8 @@ class Disk:
 
     def __init__(self, cluster, node, image=None):
         self.cluster, self.folder, self.image = cluster, node.folder / "disk", image or node.folder / "image"
+        # The state of the disk is read from /metrics, also in a secured cluster.
+        node.settings["admin.login.enable"] = "false"
         if not image:
             shell("truncate", "--size=256M", self.image)
         shell("mkfs.ext4", "-q", "-F", "-m", 0, "-b", 4096, "-E", "nodiscard,lazy_journal_init=1", self.image)

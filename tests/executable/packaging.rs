@@ -172,7 +172,7 @@ fn a_container_never_replaces_security_by_its_defaults() {
     let said = |variables| {
         entrypoint_in(folder.path(), variables, &["--config", own.to_str().unwrap()]).join(" ")
     };
-    assert!(!said(&[]).contains("PLAINTEXT") && said(&[]).contains("admin.login.enable=true"));
+    assert!(!said(&[]).contains("PLAINTEXT") && !said(&[]).contains("admin.login.enable"));
     assert!(said(&[("KAFKA_ADMIN_LOGIN_ENABLE", "false")]).contains("admin.login.enable=false"));
 }
 

@@ -33,6 +33,7 @@ REJECTED = {
     "metrics.prometheusRule.enabled=true": "needs metrics.serviceMonitor",
     "tls.enabled=true,sasl.enabled=true,sasl.adminSecretName=a,metrics.serviceMonitor.enabled=true": "tokenSecretName",
     "tls.enabled=true,tls.clientAuth=required,acls.enabled=true,metrics.serviceMonitor.enabled=true": "tokenSecretName",
+    "tls.enabled=true,tls.clientAuth=required,metrics.serviceMonitor.enabled=true": "tokenSecretName",
     r"config.node\.id=1": "must not have node.id",
     r"config.log\.dirs=/data": "must not have log.dirs",
     "tls.enabled=true,tls.clientAuth=required,schemaRegistry.enabled=true": "to require a login",

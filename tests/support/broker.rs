@@ -167,7 +167,8 @@ impl Broker {
     }
 
     pub fn admin_address(&self) -> SocketAddr {
-        self.greeted_address("at http://").unwrap_or_else(|| panic!("{}", self.greeting))
+        let address = ["at http://", "at https://"].iter().find_map(|it| self.greeted_address(it));
+        address.unwrap_or_else(|| panic!("{}", self.greeting))
     }
 
     /// The metrics page of the admin port.

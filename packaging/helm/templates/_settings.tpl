@@ -20,6 +20,9 @@
 {{- if and .acls.enabled .metrics.serviceMonitor.enabled (not .metrics.tokenSecretName) (not $isOpen) -}}
   {{- fail "with acls.enabled, metrics.serviceMonitor needs metrics.tokenSecretName to log in" -}}
 {{- end -}}
+{{- if and (eq .tls.clientAuth "required") .metrics.serviceMonitor.enabled (not .metrics.tokenSecretName) (not $isOpen) -}}
+  {{- fail "with tls.clientAuth=required, metrics.serviceMonitor needs metrics.tokenSecretName to log in" -}}
+{{- end -}}
 {{- if and (.schemaRegistry).enabled (eq .tls.clientAuth "required") (not .sasl.enabled) (not .acls.enabled) -}}
   {{- fail "with tls.clientAuth=required, schemaRegistry needs acls.enabled or sasl.enabled to require a login" -}}
 {{- end -}}
@@ -98,10 +101,10 @@
   {{- $_ := set $fixed "authorizer.class.name" "org.apache.kafka.metadata.authorizer.StandardAuthorizer" -}}
   {{- $_ := set $fixed "super.users" (join ";" $superUsers) -}}
   {{- $_ := set $defaults "admin.login.enable" true -}}
-  {{- if not $values.sasl.enabled -}}
-    {{- /* Users have only their certificates, and the probes have none. */ -}}
-    {{- $_ := set $defaults "listener.name.admin.ssl.client.auth" "requested" -}}
-  {{- end -}}
+{{- end -}}
+{{- if and (eq $values.tls.clientAuth "required") (not $values.sasl.enabled) -}}
+  {{- /* Users have only their certificates, and the probes have none. */ -}}
+  {{- $_ := set $defaults "listener.name.admin.ssl.client.auth" "requested" -}}
 {{- end -}}
 {{- if ($values.schemaRegistry).enabled -}}
   {{- $_ := set $fixed "schema.registry.listen" "0.0.0.0:8081" -}}

@@ -221,6 +221,39 @@ impl Acls {
         decision
     }
 
+    /// Whether any ACL is for some hosts only.
+    pub fn names_hosts(&self) -> bool {
+        self.iter().any(|(_, acl)| acl.host != WILDCARD)
+    }
+
+    /// Whether the principal of `who` may be denied one of `operations` at its host, on a resource
+    /// on which another host is allowed it. If not, a decision for any other host is safe for `who`.
+    pub fn restricts_host(
+        &self,
+        policy: &AclPolicy,
+        who: &Requester,
+        operations: &[AclOperation],
+    ) -> bool {
+        let is_own = |acl: &&Acl| [who.principal.as_str(), ANY_USER].contains(&&*acl.principal);
+        let restricts = |acl: &Acl| {
+            let applying = acl.resource.operations().iter().filter(|it| operations.contains(it));
+            let mut covered = applying.filter(|it| acl.covers(**it));
+            match (acl.effect, host::includes(&acl.host, who.host)) {
+                (AclEffect::Deny, true) => covered.next().is_some(),
+                (AclEffect::Allow, false) => {
+                    // A name that no other ACL has stands for all resources of a pattern.
+                    let is_pattern = acl.pattern == AclPattern::Prefixed || acl.name == WILDCARD;
+                    let name = format!("{}{}", acl.name, if is_pattern { "\0" } else { "" });
+                    let resource = (acl.resource, name.as_str());
+                    covered.any(|it| !self.decide(policy, who, *it, resource).is_allowed())
+                }
+                _ => false,
+            }
+        };
+        let for_some_hosts = self.iter().map(|(_, acl)| acl).filter(|acl| acl.host != WILDCARD);
+        !policy.is_super_user(who) && for_some_hosts.filter(is_own).any(restricts)
+    }
+
     /// Whether `who` may perform `operation` on at least one resource of a type. This is Kafka's
     /// `authorizeByResourceType`, in which no operation implies another.
     pub fn allows_any(

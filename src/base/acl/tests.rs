@@ -137,3 +137,27 @@ proptest! {
         prop_assert_eq!(acls.decide(&policy, &alice(), Describe, (Topic, &name)).is_allowed(), expected);
     }
 }
+
+#[test]
+fn a_host_is_restricted_if_another_one_may_do_more() {
+    let who = Requester { principal: Principal::user("ann"), host: [10, 0, 0, 1].into() };
+    let is_restricted = |rules: &[(AclEffect, &str, &str)], asked| {
+        let mut acls = Acls::default();
+        for (id, &(effect, name, host)) in (1..).zip(rules) {
+            let prefix = name.strip_suffix('+');
+            let pattern = prefix.map_or(Literal, |_| Prefixed);
+            let (name, host) = (prefix.unwrap_or(name).to_owned(), host.to_owned());
+            let (resource, principal) = (Topic, ANY_USER.to_owned());
+            let acl = Acl { resource, pattern, name, principal, host, operation: Read, effect };
+            acls.insert(Uuid::from_halves(1, id), acl);
+        }
+        acls.restricts_host(&AclPolicy::default(), &who, &[asked])
+    };
+    assert!(!is_restricted(&[(Allow, "a", "*"), (Deny, "b", "*"), (Deny, "a", "10.0.0.2")], Read));
+    assert!(is_restricted(&[(Allow, "a", "*"), (Deny, "a", "10.0.0.0/8")], Read));
+    assert!(!is_restricted(&[(Allow, "a", "*"), (Deny, "a", "10.0.0.0/8")], Describe));
+    assert!(is_restricted(&[(Allow, "a", "10.0.0.2")], Describe));
+    assert!(!is_restricted(&[(Allow, "ab+", "10.0.0.2"), (Allow, "a+", "10.0.0.1")], Read));
+    assert!(is_restricted(&[(Allow, "a+", "10.0.0.2"), (Allow, "a", "10.0.0.1")], Read));
+    assert!(is_restricted(&[(Allow, "*", "10.0.0.2"), (Allow, "a+", "10.0.0.1")], Read));
+}

@@ -11,8 +11,8 @@ use crate::config::{BrokerSettings, Durability};
 use crate::consensus::{Quorum, has_recovery_between};
 use crate::controller::{DirectoryChooser, supported_features};
 use crate::membership::{
-    EnforcementGap, Lifecycle, LifecycleNotice, NodeFacts, Projection, forgotten_history,
-    forgotten_replicas, journal_entries, removed_topics,
+    Applicant, EnforcementGap, Lifecycle, LifecycleNotice, NodeFacts, Projection,
+    forgotten_history, forgotten_replicas, journal_entries, protection_features, removed_topics,
 };
 use crate::metadata::{
     Broker, ControllerNode, FeatureRanges, Image, Loader, MILLSTREAM_REGISTRY, MILLSTREAM_TIERING,
@@ -80,6 +80,8 @@ pub struct Membership {
     /// node has stored. The node does not call the controller before then.
     may_register: bool,
     was_registered: bool,
+    /// This run's registration, until its protection has been compared with the cluster's.
+    applicant: Option<Box<Applicant>>,
     /// The problem with the cluster's ACLs that was last reported.
     acl_gap: Option<EnforcementGap>,
     /// The latest cluster image whose changes were copied into the journal (the local metadata
@@ -120,6 +122,7 @@ impl Membership {
         if node.view.settings.operation.registry_address.is_some() {
             features.insert(MILLSTREAM_REGISTRY.to_owned(), (0, 1));
         }
+        features.extend(protection_features(&node.view.settings));
         let security = &node.view.settings.security;
         let security_protocols = security.protocol_codes(&broker.endpoints);
         let controller = settings.is_controller.then(|| ControllerNode {
@@ -132,6 +135,7 @@ impl Membership {
         if node.view.settings.tiering.is_some() {
             features.insert(MILLSTREAM_TIERING.to_owned(), (0, 1));
         }
+        let applicant = Applicant { id, features: features.clone(), broker: None };
         let broker = settings.is_broker.then_some(Broker {
             incarnation,
             epoch,
@@ -141,6 +145,7 @@ impl Membership {
         });
         let (interval, timeout) = (settings.heartbeat_interval, settings.session_timeout);
         Self {
+            applicant: Some(Box::new(Applicant { broker: broker.clone(), ..applicant })),
             lifecycle: Lifecycle::new(broker, controller, interval, timeout),
             stage: MemberStage::Starting,
             has_controller: false,
@@ -202,15 +207,12 @@ impl Membership {
         if !is_current || self.must_halt(node) {
             return;
         }
+        if let Some(reason) = self.applicant.take().and_then(|it| node.check_protection(&it)) {
+            self.stage = MemberStage::Leaving;
+            return self.outputs.push_back(MemberOutput::Halted(reason));
+        }
         let authorizer = node.view.settings.security.authorizer.as_ref();
         let gap = EnforcementGap::of(node.loader.image(), authorizer);
-        let is_joining = !self.may_register && node.is_broker() && !node.view.image.is_member;
-        if let Some(gap) = gap.filter(|_| is_joining)
-            && let Some(reason) = gap.refusal_to_join(node.loader.image())
-        {
-            self.stage = MemberStage::Leaving;
-            return self.outputs.push_back(MemberOutput::Halted(reason.to_owned()));
-        }
         if std::mem::replace(&mut self.acl_gap, gap) == gap {
             return;
         }
@@ -417,6 +419,18 @@ impl Membership {
 impl NodeParts<'_> {
     fn is_broker(&self) -> bool {
         self.view.settings.cluster.as_ref().is_some_and(|it| it.is_broker)
+    }
+
+    /// Returns the reason to halt a node that has less security than its cluster. Otherwise a node
+    /// that is only a controller may now become a voter; a broker must register first.
+    fn check_protection(&mut self, applicant: &Applicant) -> Option<String> {
+        let active_controller = self.quorum.leader().map(|(id, _)| id);
+        let refusal = applicant.refusal(self.loader.image(), active_controller);
+        let refusal = refusal.filter(|_| !self.view.settings.security.allows_downgrade);
+        if refusal.is_none() && !self.is_broker() {
+            self.quorum.hold_joining(false);
+        }
+        refusal
     }
 
     /// Whether the operator has recovered the quorum after this broker last registered, and so has

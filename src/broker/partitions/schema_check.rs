@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use super::{ShardView, TopicEntry};
 use crate::config::SCHEMA_VALIDATION;
+use crate::controller::schemas_topic;
+use crate::metadata::SCHEMAS_TOPIC;
 use crate::record::{BatchHeader, Invalid, SchemaFault, SchemaMark, SchemaRules, SubjectIndex};
 
 /// Maximum number of invalid records reported per batch, enough for a client to find its mistake.
@@ -25,6 +27,7 @@ pub enum BatchRejection {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum IndexStanding {
+    /// No node of the cluster runs the registry.
     NoRegistry,
     MayLag,
     /// The index has all schemas that were registered before the batch arrived.
@@ -44,9 +47,9 @@ impl SchemaCheck {
     /// `None` if the topic validates no schema ids.
     pub(super) fn of(entry: &TopicEntry, view: &ShardView) -> Option<Self> {
         let subjects = entry.subjects.clone()?;
-        let standing = match view.settings.operation.registry_address {
-            Some(_) => IndexStanding::MayLag,
-            None => IndexStanding::NoRegistry,
+        let standing = match schemas_topic::is_guarded(&view.image, &view.settings, SCHEMAS_TOPIC) {
+            true => IndexStanding::MayLag,
+            false => IndexStanding::NoRegistry,
         };
         Some(Self { subjects, index: view.subjects.clone(), standing })
     }
@@ -86,8 +89,8 @@ impl SchemaCheck {
             (SCHEMA_VALIDATION[at], self.subjects[at].as_deref().unwrap_or(""));
         match (self.standing, mark) {
             (IndexStanding::NoRegistry, _) => format!(
-                "the topic has {setting}=true, but its leader runs no schema registry: set \
-                 schema.registry.listen on every broker"
+                "the topic has {setting}=true, but no node runs a schema registry: set \
+                 schema.registry.listen"
             ),
             (_, SchemaMark::Missing) => {
                 format!("the {part} has {mark}, but {setting} demands one of subject {subject}")

@@ -131,7 +131,7 @@ impl TrialHost<'_> {
         body: &[u8],
     ) -> Option<SecurityTrial> {
         let settings = &self.view.settings;
-        if settings.security.listeners.is_empty() && !settings.operation.admin_has_tls {
+        if settings.security.listeners.is_empty() && !settings.admin_has_tls() {
             return None;
         }
         let image = match is_for_controller {

@@ -102,6 +102,12 @@ impl ClientSettings {
         self.merged.get(ADMIN_ADDRESS).map(str::to_owned).or_else(variable)
     }
 
+    /// The comma-separated addresses of brokers, whatever the destination is.
+    pub(super) fn broker_addresses(&self) -> Option<String> {
+        let variable = || env::var(options::variable_of("bootstrap")).ok();
+        self.merged.get(BOOTSTRAP_SERVERS).map(str::to_owned).or_else(variable)
+    }
+
     /// The bearer token for admin ports.
     pub(super) fn admin_token(&self) -> Option<&str> {
         self.merged.get(TOKEN).or(self.merged.get(ADMIN_TOKEN)).filter(|token| !token.is_empty())

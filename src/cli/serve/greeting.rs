@@ -9,7 +9,7 @@ use super::listeners::{self, Open, OpenListeners};
 use super::start::Start;
 use crate::cli::output::print;
 use crate::cli::units;
-use crate::config::{ClusterSettings, Durability, LogFormat, OperationSettings};
+use crate::config::{BrokerSettings, ClusterSettings, Durability, LogFormat};
 use crate::runtime::{DriverChoice, ThreadPlacement};
 use crate::types::ColdSort as _;
 
@@ -33,14 +33,14 @@ pub(super) struct HttpPorts {
 }
 
 impl HttpPorts {
-    fn lines(self, settings: &OperationSettings) -> String {
-        let scheme = if settings.admin_has_tls { "https" } else { "http" };
+    fn lines(self, settings: &BrokerSettings) -> String {
+        let scheme = if settings.admin_has_tls() { "https" } else { "http" };
         let watched = match self.admin {
             Some(admin) => format!("at {scheme}://{admin} with /metrics, /health and /ready"),
             None => "none".to_owned(),
         };
         let mut lines = format!("  admin port   {watched}");
-        if let Some(admin) = self.admin.filter(|_| settings.console.is_enabled) {
+        if let Some(admin) = self.admin.filter(|_| settings.operation.console.is_enabled) {
             let _ = write!(lines, "\n  console      at {scheme}://{}/", browsable(admin));
         }
         if let Some(schemas) = self.schemas {
@@ -175,7 +175,7 @@ fn greeting(
         format!("  durability   writes are {acknowledged}"),
         format!("  driver       {}", machine.driver),
         format!("  processors   {}", machine.placement),
-        ports.lines(&start.settings.operation),
+        ports.lines(&start.settings),
         if machine.is_slow { SLOWER.to_owned() } else { String::new() },
     ];
     let hints = [
@@ -206,8 +206,9 @@ fn cluster_lines(start: &Start, open: &OpenListeners) -> String {
         return "  roles        broker".to_owned();
     };
     let roles = if cluster.is_broker { "broker and controller" } else { "controller" };
-    if !start.settings.security.listeners.is_empty() {
-        // A new node needs certificates or credentials, which no option of `serve` gives.
+    let security = &start.settings.security;
+    if !security.listeners.is_empty() || security.authorizer.is_some() {
+        // A new node needs this node's security settings, which no option of `serve` gives.
         return format!("  roles        {roles}");
     }
     let mut command =

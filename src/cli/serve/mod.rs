@@ -39,7 +39,7 @@ pub(super) use self::options::PORT_STEP;
 use self::signals::Signals;
 pub(super) use self::start::Start;
 use super::check::{self, Grade};
-use crate::config::{LogFormat, OperationSettings};
+use crate::config::{BrokerSettings, LogFormat};
 use crate::migration::RESTORE_MARK;
 use crate::registry::Registry;
 use crate::runtime::{
@@ -198,7 +198,10 @@ fn serve(
         voice.notice(&notice);
     }
     let registry = port.map(|it| schema_registry::start(it, &broker.observer())).transpose()?;
-    let admin = admin(&settings.operation, broker.observer(), registry, voice);
+    if registry.is_none() {
+        schema_registry::follow(settings, broker.observer())?;
+    }
+    let admin = admin(settings, broker.observer(), registry, voice);
     let ports = HttpPorts { admin, schemas };
     let driver = match broker.wait_until_serving() {
         Ok(driver) => driver,
@@ -236,19 +239,21 @@ fn claim(start: &mut Start, voice: Voice) -> Result<(Claim, OpenListeners), Serv
 /// Starts the admin port and returns its address. A failure only causes a warning, since clients do
 /// not need the port.
 fn admin(
-    settings: &OperationSettings,
+    settings: &BrokerSettings,
     observer: Observer,
     registry: Option<Arc<Registry>>,
     voice: Voice,
 ) -> Option<SocketAddr> {
+    let (needs_login, has_tls) = (settings.admin_needs_login(), settings.admin_has_tls());
+    let settings = &settings.operation;
     let wanted = settings.admin_address?;
-    if settings.admin_needs_login && !settings.admin_has_tls && !wanted.ip().is_loopback() {
+    if needs_login && !has_tls && !wanted.ip().is_loopback() {
         voice.notice(
             "admin.login.enable: passwords and tokens cross the network as clear text: set \
              admin.ssl.enable=true",
         );
     }
-    if settings.admin_token.is_some() && !settings.admin_needs_login {
+    if settings.admin_token.is_some() && !needs_login {
         voice.notice("admin.login.token has no effect: set admin.login.enable=true");
     }
     let served = Admin::bind(wanted, !settings.admin_is_chosen).and_then(|admin| {

@@ -26,7 +26,7 @@ use self::route::{ClusterAccess, LoginForm};
 use self::sessions::Sessions;
 use self::viewer::{Rights, Viewer};
 use crate::registry::Registry;
-use crate::runtime::{Observer, Site, SiteLogin, SiteRequest, SiteResponse};
+use crate::runtime::{Observer, Site, SiteLogin, SiteRequest, SiteResponse, ViewerAction};
 
 const JSON: &str = "application/json";
 
@@ -89,8 +89,7 @@ impl Console {
             }
             _ => {
                 let viewer = self.viewer(&access, request)?;
-                let answer =
-                    self.serve(&viewer, access.rights(&viewer, request.is_local), path, request);
+                let answer = self.serve(&access, &viewer, path, request);
                 // The password has changed or the token has expired.
                 if answer.as_ref().is_err_and(ApiError::needs_login) {
                     self.sessions.end(&request.session);
@@ -103,12 +102,14 @@ impl Console {
 
     fn serve(
         &self,
+        access: &ClusterAccess<'_>,
         viewer: &Viewer,
-        rights: Rights,
         path: &str,
         request: &SiteRequest,
     ) -> Result<String, ApiError> {
+        let rights = access.rights(viewer, request.is_local);
         let Some(body) = request.body.as_deref() else {
+            access.check_host(viewer, request.host, ViewerAction::Describe)?;
             let query = UrlQuery::parse(&request.query);
             return views::answer(
                 viewer,
@@ -121,19 +122,18 @@ impl Console {
         };
         let document = if path == "records" {
             rights.records.map_err(ApiError::forbidden)?;
-            records::search(
-                viewer,
-                &self.searches,
-                self.registry.decoder(rights.schemas),
-                &parse(body)?,
-            )?
+            let search: records::RecordSearch = parse(body)?;
+            access.check_host(viewer, request.host, ViewerAction::Read(&search.topic))?;
+            records::search(viewer, &self.searches, self.registry.decoder(rights.schemas), &search)?
         } else if let Some(action) = administration::action(path) {
             rights.administration.map_err(ApiError::forbidden)?;
+            access.check_host(viewer, request.host, ViewerAction::Change)?;
             let done = viewer.ask(|cluster| action(cluster, body));
             viewer.forget_documents();
             json!({ "done": done? })
         } else {
             rights.changes.map_err(ApiError::forbidden)?;
+            access.check_host(viewer, request.host, ViewerAction::Change)?;
             changes::make(viewer, path, body)?
         };
         Ok(document.to_string())

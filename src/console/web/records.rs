@@ -48,7 +48,7 @@ pub(super) type SearchPlaces = Arc<()>;
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct RecordSearch {
-    topic: String,
+    pub(super) topic: String,
     partition: Option<i32>,
     /// A [`Place`]; empty for the newest records.
     from: String,

@@ -12,10 +12,10 @@ use super::viewer::{Identity, Rights, Viewer};
 use crate::client::Cluster;
 use crate::config::{BrokerSettings, Secret, SecurityOptions, SecurityProtocol};
 use crate::metadata::Broker;
-use crate::runtime::Observer;
+use crate::runtime::{Observer, ViewerAction};
 use crate::security::connector::Connector;
 use crate::security::http::BearerToken;
-use crate::types::{Address, ColdSort as _};
+use crate::types::{Address, ColdSort as _, Principal};
 
 /// Limit on each wait for a core or a broker. A page must load while a node hangs.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -194,12 +194,36 @@ impl<'a> ClusterAccess<'a> {
     }
 
     pub(super) fn needs_login(&self) -> bool {
-        self.settings.operation.admin_needs_login || self.has_passwords() || self.has_tokens()
+        self.observer.security().admin_needs_login() || self.has_passwords() || self.has_tokens()
+    }
+
+    fn admin_token(&self) -> Option<&Secret> {
+        let token = self.settings.operation.admin_token.as_ref();
+        token.filter(|_| self.observer.security().admin_needs_login())
+    }
+
+    /// Refuses what the ACLs deny to the viewer's address, which the brokers do not see.
+    pub(super) fn check_host(
+        &self,
+        viewer: &Viewer,
+        host: IpAddr,
+        action: ViewerAction<'_>,
+    ) -> Result<(), ApiError> {
+        if viewer.identity == Identity::Node {
+            return Ok(());
+        }
+        match self.observer.security().admits_viewer(viewer.principal.as_ref(), host, action) {
+            Some(true) => Ok(()),
+            Some(false) => Err(ApiError::forbidden(format!(
+                "ACLs with a host restrict this user at the address {host}: use the console from \
+                 another address, or use the commands"
+            ))),
+            None => Err(ApiError::unavailable("this node has not loaded its ACLs yet")),
+        }
     }
 
     pub(super) fn login_methods(&self) -> Value {
-        let operation = &self.settings.operation;
-        let has_admin_token = operation.admin_needs_login && operation.admin_token.is_some();
+        let has_admin_token = self.admin_token().is_some();
         json!({ "password": self.has_passwords(), "token": has_admin_token || self.has_tokens() })
     }
 
@@ -253,20 +277,17 @@ impl<'a> ClusterAccess<'a> {
     pub(super) fn without_user(&self) -> Viewer {
         Viewer::new(
             Identity::Node,
+            None,
             ClientRoute { observer: self.observer.clone(), own_login: None },
         )
     }
 
     /// Checks the form, a user's password or token by a login at a broker.
     pub(super) fn log_in(&self, form: &LoginForm, is_certified: bool) -> Result<Viewer, ApiError> {
-        let (operation, token) = (&self.settings.operation, form.token.trim());
-        let admin_token = operation
-            .admin_token
-            .as_ref()
-            .filter(|_| operation.admin_needs_login && !token.is_empty());
-        if form.is_empty() && is_certified
-            || admin_token.is_some_and(|it| BearerToken::new(Secret(token.to_owned())).matches(it))
-        {
+        let token = form.token.trim();
+        let bearer = BearerToken::new(Secret(token.to_owned()));
+        let admin_token = self.admin_token().filter(|_| !token.is_empty());
+        if form.is_empty() && is_certified || admin_token.is_some_and(|it| bearer.matches(it)) {
             return Ok(self.without_user());
         }
         let mut options = SecurityOptions::default();
@@ -283,7 +304,15 @@ impl<'a> ClusterAccess<'a> {
             options.set("sasl.password", &form.password);
             (Identity::User(form.user.clone()), self.password_mechanisms(&form.user))
         };
-        let viewer = Viewer::new(identity, self.route(options, &mechanisms)?);
+        let route = self.route(options, &mechanisms)?;
+        let of_token = |(listener, _): &(String, _)| {
+            self.observer.security().token_principal(listener, &bearer)
+        };
+        let principal = match identity.name() {
+            Some(user) => Some(Principal::user(user)),
+            None => route.own_login.as_ref().and_then(of_token),
+        };
+        let viewer = Viewer::new(identity, principal, route);
         match viewer.ask(|cluster| Ok(cluster.brokers().map(drop)?)) {
             // The broker's words name the mechanism, which would tell whether the user exists.
             Err(error) if error.needs_login() => Err(wrong_login()),

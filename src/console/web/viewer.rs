@@ -14,6 +14,7 @@ use super::lock;
 use super::route::ClientRoute;
 use crate::client::Cluster;
 use crate::insight::copy_meter::CopyMeter;
+use crate::types::Principal;
 
 const CLIENTS_KEPT: usize = 2;
 /// After this time a client logs in again, so that a changed password ends the session.
@@ -62,6 +63,8 @@ type DocumentSlot = Arc<Mutex<Option<(Instant, Outcome)>>>;
 #[derive(Debug)]
 pub(super) struct Viewer {
     pub(super) identity: Identity,
+    /// `None` for the node itself, and for a token that only the brokers can check.
+    pub(super) principal: Option<Principal>,
     route: ClientRoute,
     clients: Mutex<Vec<(Instant, Cluster)>>,
     /// Each with the time of its last use.
@@ -75,9 +78,13 @@ fn thread_time() -> Duration {
 }
 
 impl Viewer {
-    pub(super) fn new(identity: Identity, route: ClientRoute) -> Self {
+    pub(super) fn new(
+        identity: Identity,
+        principal: Option<Principal>,
+        route: ClientRoute,
+    ) -> Self {
         let (clients, documents, membership, moves) = Default::default();
-        Self { identity, route, clients, documents, membership, moves }
+        Self { identity, principal, route, clients, documents, membership, moves }
     }
 
     /// Runs `ask` with a client that no other request uses meanwhile.

@@ -2,7 +2,7 @@
 
 use crate::acl::{AclEffect, AclResource};
 use crate::config::AuthorizerSettings;
-use crate::metadata::{FeatureRanges, Image, MILLSTREAM_REPLICATION};
+use crate::metadata::Image;
 use crate::protocol::messages::metadata_records::AccessControlEntryRecord;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -17,22 +17,6 @@ pub enum EnforcementGap {
 }
 
 impl EnforcementGap {
-    /// The reason why a broker that is not a member yet must not join `cluster`. Beside Kafka's
-    /// nodes, a missing authorizer is most likely a setting that was not carried over, and each
-    /// partition that moves to the broker would be open to all clients.
-    pub fn refusal_to_join(self, cluster: &Image) -> Option<&'static str> {
-        // A standalone broker that founds a cluster is registered without any feature at first.
-        let is_kafka = |features: &FeatureRanges| {
-            !features.is_empty() && !features.contains_key(MILLSTREAM_REPLICATION)
-        };
-        let has_kafka = cluster.brokers.values().any(|it| is_kafka(&it.features));
-        (self == Self::NoAuthorizer && has_kafka).then_some(
-            "this broker does not join: the cluster has ACLs and Kafka brokers, and without an \
-             authorizer this broker would serve every topic to every client. Set \
-             authorizer.class.name and super.users as on the Kafka brokers, or delete the ACLs",
-        )
-    }
-
     pub fn of(image: &Image, authorizer: Option<&AuthorizerSettings>) -> Option<Self> {
         let Some(authorizer) = authorizer else {
             return image.has_acls().then_some(Self::NoAuthorizer);

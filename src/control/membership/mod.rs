@@ -7,6 +7,7 @@ mod forgotten;
 mod history;
 mod lifecycle;
 mod projection;
+mod protection;
 mod refusal;
 mod requests;
 #[cfg(test)]
@@ -18,4 +19,5 @@ pub use self::forgotten::{forgotten_replicas, stray_marks};
 pub use self::history::forgotten_history;
 pub use self::lifecycle::{Lifecycle, LifecycleNotice, NodeFacts};
 pub use self::projection::{Projection, removed_topics};
+pub use self::protection::{Applicant, demands_logins, protection_features};
 pub use self::requests::{describe_quorum, high_watermark};

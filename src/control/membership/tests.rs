@@ -44,20 +44,6 @@ fn cluster(topic: Uuid, replicas: &[i32], in_sync: &[i32]) -> Image {
     with(&Image::new(Uuid::ZERO), records)
 }
 
-#[test]
-fn a_broker_without_an_authorizer_stays_away_only_from_kafka_brokers() {
-    use crate::metadata::{METADATA_VERSION, MILLSTREAM_REPLICATION};
-    let is_refused = |gap: EnforcementGap, features: &[&str]| {
-        let features = features.iter().map(|name| ((*name).into(), (0, 1))).collect();
-        let broker = MetadataRecord::Broker(Broker { id: OWN, features, ..Broker::default() });
-        gap.refusal_to_join(&with(&Image::new(Uuid::ZERO), vec![broker])).is_some()
-    };
-    assert!(is_refused(EnforcementGap::NoAuthorizer, &[METADATA_VERSION]));
-    assert!(!is_refused(EnforcementGap::NoAuthorizer, &[METADATA_VERSION, MILLSTREAM_REPLICATION]));
-    assert!(!is_refused(EnforcementGap::NoAuthorizer, &[]));
-    assert!(!is_refused(EnforcementGap::UnknownGrants, &[METADATA_VERSION]));
-}
-
 fn records(
     local: &Image,
     cluster: &Image,

@@ -24,6 +24,9 @@ pub(super) const BASIC: &str = "Basic";
 pub(super) const BEARER: &str = "Bearer";
 /// The first byte of a TLS handshake.
 pub(super) const TLS_HANDSHAKE: u8 = 22;
+/// The answer of a controller that needs a login, and has no TLS although its brokers do.
+pub(super) const NO_CERTIFICATE: &str = "The brokers have TLS, so this controller takes no login \
+    without it: give it ssl.keystore.location and admin.ssl.enable=true, or ask a broker";
 
 /// The header `WWW-Authenticate` of a 401.
 pub(super) fn challenge() -> HeaderValue {

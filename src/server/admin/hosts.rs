@@ -6,18 +6,22 @@ use core::net::IpAddr;
 use millstream_security::tls::TlsServer;
 
 use crate::config::BrokerSettings;
+use crate::security::Security;
 
 pub(super) const UNKNOWN: &str =
     "this host name is unknown to the admin port: add it to admin.allowed.hosts";
 
-pub(super) fn is_allowed(header: &str, settings: &BrokerSettings, tls: Option<&TlsServer>) -> bool {
+pub(super) fn is_allowed(header: &str, security: &Security) -> bool {
+    let settings = security.settings();
     let operation = &settings.operation;
     // Scrapers reach a configured address under names that the broker cannot know.
-    if operation.admin_is_chosen && !operation.admin_needs_login && operation.admin_hosts.is_empty()
+    if operation.admin_is_chosen
+        && !security.admin_needs_login()
+        && operation.admin_hosts.is_empty()
     {
         return true;
     }
-    is_known(header, settings, tls)
+    is_known(header, &settings, security.admin_tls().as_deref())
 }
 
 /// Whether `header` is an address, or a name that the operator has given to this node.

@@ -7,6 +7,7 @@ use hyper::body::Bytes;
 use hyper::header::WWW_AUTHENTICATE;
 use hyper::{Response, StatusCode};
 use millstream_security::http::HttpLogin;
+use millstream_security::sasl::is_scram_password;
 
 use super::access::{BASIC, BEARER, CERTIFICATE, PortAccess, challenge};
 use super::pages::words;
@@ -92,7 +93,8 @@ impl AdminLogins {
                 None => (BEARER, None, "admin.login.token is not set"),
             },
             Some(Some(HttpLogin::Basic { user, .. }))
-                if self.access.security.all_sasl().count() == 0 =>
+                if self.access.security.all_sasl().count() == 0
+                    && !settings.listeners.is_empty() =>
             {
                 (BASIC, Some(user), "no listener has SASL, so there are no users")
             }
@@ -130,7 +132,16 @@ impl AdminLogins {
             // Until the metadata is loaded, only the users in the settings can log in.
             let carried = security.latest().1.unwrap_or_else(|| Image::new(Uuid::ZERO).carried);
             let stored = &StoredCredentials(&carried);
-            security.all_sasl().find_map(|it| it.check_password(&user, &password.0, stored))
+            // A controller has the SCRAM users in its metadata, but not the brokers' listeners.
+            let of_brokers = || {
+                let is_controller = security.settings().listeners.is_empty();
+                (is_controller && is_scram_password(&user, &password.0, stored))
+                    .then(|| Principal::user(&user))
+            };
+            let mut listeners = security.all_sasl();
+            listeners
+                .find_map(|it| it.check_password(&user, &password.0, stored))
+                .or_else(of_brokers)
         };
         tokio::task::spawn_blocking(check).await.map_err(|_| AdminRefusal::Busy)
     }

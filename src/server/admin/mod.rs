@@ -26,7 +26,7 @@ use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
 
-use self::access::TLS_HANDSHAKE;
+use self::access::{NO_CERTIFICATE, TLS_HANDSHAKE};
 use self::login::AdminLogins;
 use self::pages::words;
 use self::places::{AdminConnection, CONNECTIONS_MAX, ConnectionPhase, SharedPhase};
@@ -196,19 +196,41 @@ impl AdminService {
         let (host, until, mut first) = (client.host, Instant::now() + CONNECTION_MAX, [0]);
         let Ok(Ok(1)) = timeout_at(until, stream.peek(&mut first)).await else { return };
         client.phase.set(ConnectionPhase::Receiving);
-        let Some(tls) = self.observer.security.admin_tls() else {
-            return converse(stream, until, |request| self.answer(request, &client)).await;
+        let tls = self.observer.security.admin_tls().filter(|_| first == [TLS_HANDSHAKE]);
+        let Some(tls) = tls else {
+            return converse(stream, until, |request| self.answer_clear(request, &client)).await;
         };
-        if first != [TLS_HANDSHAKE] {
-            let advice =
-                "this admin port speaks TLS: use https://, or --tls with Millstream's commands";
-            return converse(stream, until, |_| async { words(StatusCode::BAD_REQUEST, advice) })
-                .await;
-        }
         let handshake = self.logins.access.shake_hands(&tls, stream, host);
         let Ok(Some((stream, certified))) = timeout_at(until, handshake).await else { return };
         client.certified = certified;
         converse(stream, until, |request| self.answer(request, &client)).await;
+    }
+
+    /// Answers a request without TLS. Where the listeners have TLS, a page that takes logins is
+    /// refused before it can ask for one.
+    async fn answer_clear(
+        &self,
+        mut request: Request<Incoming>,
+        client: &AdminClient,
+    ) -> Response<Full<Bytes>> {
+        let (security, path) = (&self.observer.security, request.uri().path());
+        // The console has a login page of its own.
+        let takes_logins = security.admin_needs_login()
+            || !pages::is_own(path) && security.demands_logins() == Some(true);
+        if !security.refuses_clear_text(takes_logins) {
+            return self.answer(request, client).await;
+        }
+        if pages::is_health_check(path) && security.settings().operation.admin_ssl.is_none() {
+            request.headers_mut().remove(AUTHORIZATION);
+            return self.answer(request, client).await;
+        }
+        let advice = match security.admin_tls() {
+            Some(_) => {
+                "this admin port speaks TLS: use https://, or --tls with Millstream's commands"
+            }
+            None => NO_CERTIFICATE,
+        };
+        words(StatusCode::BAD_REQUEST, advice)
     }
 
     async fn answer(
@@ -237,7 +259,7 @@ impl AdminService {
         let is_health_check = pages::is_health_check(request.uri().path());
         let has_known_host = request.headers().get_all(HOST).iter().all(|host| {
             let host = String::from_utf8_lossy(host.as_bytes());
-            hosts::is_allowed(&host, &settings, security.admin_tls().as_deref())
+            hosts::is_allowed(&host, security)
         });
         // A load balancer probes a configured address under any name.
         let is_probe = is_health_check && settings.operation.admin_is_chosen;
@@ -246,8 +268,8 @@ impl AdminService {
         }
         let authorization = request.headers().get(AUTHORIZATION).map(|it| it.as_bytes());
         // The frequent probes must not wait for a login that would change nothing.
-        let has_login = settings.operation.admin_needs_login
-            && !matches!(request.uri().path(), "/health" | "/ready");
+        let has_login =
+            security.admin_needs_login() && !matches!(request.uri().path(), "/health" | "/ready");
         let is_quick = is_health_check && !(has_login && authorization.is_some());
         let _turn = client.take_turn(if is_quick { &self.check_turns } else { &self.turns }).await;
         let admitted =

@@ -42,6 +42,8 @@ pub struct SiteRequest {
     /// The body of a POST; `None` for a GET.
     pub body: Option<Vec<u8>>,
     pub session: String,
+    /// The address of the viewer, or of its proxy.
+    pub host: IpAddr,
     /// Set if the port listens on loopback, and the request shows no sign of a proxy.
     pub is_local: bool,
     /// Set if the port's own login has admitted the client's certificate.
@@ -122,14 +124,14 @@ impl AdminService {
         if Arc::strong_count(site) > REQUESTS_MAX {
             return words(StatusCode::TOO_MANY_REQUESTS, "the console is busy: try again");
         }
-        let tries_certificate = body.is_some()
-            && head.uri.path() == "/api/login"
-            && settings.operation.admin_needs_login;
+        let tries_certificate =
+            body.is_some() && head.uri.path() == "/api/login" && security.admin_needs_login();
         let request = SiteRequest {
             path: head.uri.path().to_owned(),
             query: head.uri.query().unwrap_or_default().to_owned(),
             body,
             session: session.unwrap_or_default(),
+            host: client.host,
             is_local: self.is_on_loopback && is_direct(headers),
             is_certified: tries_certificate && self.logins.admit(client, None).await.is_ok(),
         };

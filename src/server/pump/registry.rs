@@ -30,8 +30,10 @@ impl Pump {
 
     pub(super) fn publish_whereabouts(&mut self) {
         let shard = &self.core.shard;
+        let settings = shard.settings();
+        // Any broker of a cluster may have to follow the schemas, to validate records.
         if shard.id() != ShardId::FIRST
-            || shard.settings().operation.registry_address.is_none()
+            || settings.cluster.is_none() && settings.operation.registry_address.is_none()
             || shard.stage() == Stage::Starting
         {
             return;
@@ -43,6 +45,9 @@ impl Pump {
                 topic: image.topic_named(SCHEMAS_TOPIC).cloned(),
                 brokers: image.brokers.values().cloned().collect(),
             };
+            if settings.listeners.is_empty() {
+                self.core.security.note_brokers(&whereabouts.brokers);
+            }
             self.core.registry.publish_whereabouts(whereabouts, self.core.door.bell());
         }
     }

@@ -2,6 +2,7 @@
 
 mod audit_log;
 mod credentials;
+mod http_ports;
 mod own_listener;
 mod renewable;
 mod replaced;
@@ -24,6 +25,8 @@ use millstream_security::tls::TlsServer;
 
 pub(crate) use self::audit_log::AuditLog;
 pub(crate) use self::credentials::{LoginCredentials, StoredCredentials};
+use self::http_ports::BrokersProtection;
+pub use self::http_ports::ViewerAction;
 use self::renewable::{Demanded, Renew, Renewable};
 use self::replaced::ReplacedPasswords;
 use self::sources::SourceConnectors;
@@ -58,6 +61,10 @@ pub struct Security {
     /// The settings of the start.
     of_file: Arc<BrokerSettings>,
     ignores_alterations: bool,
+    /// [`BrokerSettings::demands_logins`] at the start.
+    has_own_logins: bool,
+    /// Set only on a node that is only a controller, once it knows a broker.
+    of_brokers: Mutex<Option<BrokersProtection>>,
     replaced: ReplacedPasswords,
     sources: SourceConnectors,
     /// The first shard's settings, and its ACLs and credentials once it serves.
@@ -107,53 +114,23 @@ fn tls_server(
     })
 }
 
-/// Whether the cluster has SASL or an authorizer, or admits only clients with certificates, as far
-/// as this node's settings show.
-pub(crate) fn registry_needs_login(settings: &BrokerSettings) -> bool {
-    let security = &settings.security;
-    let outgoing = security.to_brokers.iter().chain([&security.to_controllers]);
-    let outgoing = outgoing.filter(|_| settings.cluster.is_some()).map(|it| it.protocol);
-    let mut protocols = security.listeners.values().map(|it| it.protocol).chain(outgoing);
-    let needs_certificates = settings.listeners.iter().all(|it| {
-        let options = settings.security_options(&it.endpoint.name, None);
-        it.protocol.has_tls()
-            && options.get("ssl.client.auth").is_some_and(|it| it.eq_ignore_ascii_case("required"))
-    });
-    security.authorizer.is_some()
-        || (needs_certificates && !settings.listeners.is_empty())
-        || protocols.any(|it| it.has_sasl())
-        // A node that is only a controller lacks the listeners to which the mechanisms apply.
-        || (settings.listeners.is_empty() && settings.is_set("sasl.enabled.mechanisms"))
-}
-
-fn admin_port_options(settings: &BrokerSettings) -> SecurityOptions {
-    let (mut options, name) = (settings.security_options(ADMIN_LISTENER, None), "ssl.client.auth");
-    // Health checks have no certificate, so only the port's own setting can require one.
-    if options.written(name) == name && options.get(name) != Some("none") {
-        // Without a trust store, a certificate of any public authority would be a login.
-        let stores = ["ssl.truststore.location", "ssl.truststore.certificates"];
-        let has_trust = stores.iter().any(|it| options.get(it).is_some());
-        let operation = &settings.operation;
-        let for_registry = operation.registry_address.is_some() && registry_needs_login(settings);
-        let is_login = has_trust && (operation.admin_needs_login || for_registry);
-        options.set(name, if is_login { "requested" } else { "none" });
-    }
-    options.without("sasl.")
-}
-
 fn closed_admin_port(settings: &BrokerSettings) -> Result<TlsServer, SecurityError> {
-    let settings = variables::resolve(settings, &[admin_port_options(settings)])?;
-    let mut server = TlsServer::load(&admin_port_options(&settings))?;
+    let settings = variables::resolve(settings, &[settings.admin_tls_options()])?;
+    let mut server = TlsServer::load(&settings.admin_tls_options())?;
     Arc::make_mut(&mut server.config).cert_resolver = Arc::new(ResolvesServerCertUsingSni::new());
     Ok(server)
 }
 
 fn admin_port_tls(settings: &BrokerSettings) -> Result<Renewable<TlsServer>, SecurityError> {
-    let options =
-        |it: &BrokerSettings| demanded(it, (ADMIN_LISTENER, "ssl."), vec![admin_port_options(it)]);
+    let options = |it: &BrokerSettings| {
+        let options = demanded(it, (ADMIN_LISTENER, "ssl."), vec![it.admin_tls_options()])?;
+        demanded(it, (it.admin_tls_listener().unwrap_or(ADMIN_LISTENER), "ssl."), options)
+    };
     let load = move |settings: &BrokerSettings| {
-        let server = TlsServer::load(&admin_port_options(settings))?;
-        warn(ADMIN_LISTENER, &server.warnings);
+        let server = TlsServer::load(&settings.admin_tls_options())?;
+        if settings.admin_tls_listener().is_none() {
+            warn(ADMIN_LISTENER, &server.warnings);
+        }
         Ok(server)
     };
     Renewable::new(settings, "admin.ssl.enable".to_owned(), options, load)
@@ -214,7 +191,7 @@ impl Configurations {
         }
         let operation = &settings.operation;
         let has_http = operation.admin_address.or(operation.registry_address).is_some();
-        if operation.admin_has_tls && has_http {
+        if settings.admin_has_tls() && has_http {
             all.admin_port = Some(admin_port_tls(settings)?);
             all.closed_admin_port = Some(Arc::new(closed_admin_port(settings)?));
         }
@@ -256,6 +233,8 @@ impl Security {
         let security = Arc::new(Self {
             of_file: Arc::clone(settings),
             ignores_alterations,
+            has_own_logins: settings.demands_logins(),
+            of_brokers: Mutex::default(),
             replaced: ReplacedPasswords::new(root),
             sources: SourceConnectors::default(),
             configurations: Configurations::load(settings)?,
@@ -270,8 +249,11 @@ impl Security {
         security.all_sasl().for_each(|it| security.replaced.watch(&it));
         let all = &security.configurations;
         let has_connectors = all.to_brokers.is_some() || all.to_controllers.is_some();
-        // The registry admits no login before a renewal has loaded the stored alterations.
-        let for_http = all.admin_port.is_some() || settings.operation.registry_address.is_some();
+        // The HTTP ports admit no password before a renewal has loaded the stored alterations.
+        let for_http = all.admin_port.is_some()
+            || settings.operation.registry_address.is_some()
+            || settings.admin_needs_login()
+            || settings.listeners.is_empty();
         if security.has_logins() || has_connectors || for_http {
             let watched = Arc::downgrade(&security);
             let thread = std::thread::Builder::new().name("renewal".to_owned());

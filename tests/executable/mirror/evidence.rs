@@ -74,8 +74,8 @@ fn the_lag_is_unknown_and_grows_older_while_the_source_is_silent() {
 fn a_user_who_may_only_describe_sees_a_stop_without_hidden_names() {
     let authorizer =
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-    let target =
-        Node::start_with(&["--set", authorizer, "--set", "allow.everyone.if.no.acl.found=true"]);
+    let settings = [authorizer, "allow.everyone.if.no.acl.found=true", "admin.login.enable=false"];
+    let target = Node::start_with(settings.map(|it| ["--set", it]).as_flattened());
     let source = Node::start();
     run(&source, "topics create t --partitions 1 --config retention.bytes=1000000000");
     source.produce(&["t"], b"a\n");

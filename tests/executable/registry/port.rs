@@ -11,6 +11,7 @@ use millstream::config::SecurityOptions;
 use millstream::security::rustls::StreamOwned;
 use millstream::security::tls::TlsClient;
 use millstream::security::tls::authority::{Authority, Validity};
+use millstream_testing::admin::page;
 use millstream_testing::broker::{Broker, serve_command};
 use millstream_testing::command::{finish, millstream};
 use millstream_testing::folder::Folder;
@@ -367,7 +368,12 @@ fn tls_and_client_certificates_work_without_an_admin_port() {
     let settings = "listeners=SSL://127.0.0.1:0\nssl.client.auth=required\n\
                     ssl.keystore.location=node\nssl.truststore.location=ca.pem";
     let without_acls = PortNode::start_in(node.folder, settings);
-    assert_eq!(without_acls.connect().get(""), 40101);
+    assert_eq!(without_acls.connect().get(""), 40001);
+    let mut options = SecurityOptions::default();
+    options.set("ssl.truststore.certificates", authority.certificate());
+    let tls = TlsClient::load(&options).unwrap().connect("localhost").unwrap();
+    let stream = StreamOwned::new(tls, without_acls.connect().0.into_inner());
+    assert_eq!(HttpClient(BufReader::new(stream)).get(""), 40101);
 }
 
 #[test]
@@ -394,4 +400,28 @@ fn a_controller_admits_nobody_until_it_has_the_users() {
     broker.run("users create sam --new-password-stdin", "right");
     eventually(|| get(&basic("sam:right")), |it| *it == 200);
     assert_eq!((get(""), get(&basic("sam:wrong"))), (40101, 40101));
+}
+
+#[test]
+fn a_controller_asks_for_a_login_if_its_brokers_do() {
+    let [quorum, admin] = [(); 2].map(|()| free_address());
+    let shared =
+        format!("controller.quorum.voters=1@{quorum}\ncontroller.listener.names=CONTROLLER");
+    let controller = PortNode::start(&format!(
+        "{shared}\nnode.id=1\nprocess.roles=controller\nlisteners=CONTROLLER://{quorum}\n\
+         admin.listen={admin}"
+    ));
+    assert_eq!((controller.connect().get(""), page(admin, "/metrics").0), (50301, 200));
+    let broker = PortNode::start(&format!(
+        "{shared}\nnode.id=2\nprocess.roles=broker\n{USERS}\n\
+         listeners=PLAINTEXT://{},SASL_PLAINTEXT://{}",
+        free_address(),
+        free_address()
+    ));
+    broker.run("users create sam --new-password-stdin", "right");
+    controller.await_code(&basic("sam:right"), 200);
+    assert_eq!((controller.connect().get(""), page(admin, "/metrics").0), (40101, 401));
+    let mut stream = TcpStream::connect(admin).unwrap();
+    stream.write_all(head("GET /metrics", &basic("sam:right"), 0).as_bytes()).unwrap();
+    assert!(io::read_to_string(stream).unwrap().starts_with("HTTP/1.1 200"));
 }

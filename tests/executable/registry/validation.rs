@@ -4,6 +4,8 @@ use millstream::protocol::ErrorCode;
 use millstream::record::{BatchBuilder, BatchOptions, Codec, Compression, Header, NewRecord};
 use millstream::types::Timestamp;
 use millstream_testing::client::Client;
+use millstream_testing::node::Node;
+use millstream_testing::ports::free_address;
 use millstream_testing::requests::with_produce;
 use millstream_testing::waiting::eventually;
 use serde_json::Value;
@@ -120,4 +122,21 @@ fn validation_follows_the_registry_and_fails_closed_without_it() {
     node.restart_with(&[]);
     let (code, _, message) = produce(&mut Client::connect(node.address), "t", &first);
     assert!(code == INVALID && message.contains("set schema.registry.listen"), "{message}");
+}
+
+#[test]
+fn a_broker_without_a_registry_port_validates_by_the_clusters_schemas() {
+    let [quorum, own] = [(); 2].map(|()| free_address().to_string());
+    let (first, registry) = Registry::start(&["--cluster", "--controller-listen", &quorum]);
+    let known = registry.register("t-value", r#""int""#);
+    let second =
+        Node::start_with(&["--node-id", "2", "--join", &quorum, "--controller-listen", &own]);
+    first.run(&["topics", "create", "t", "-r", "1", "--set", &format!("{}=true", VALUES.0)]);
+    first.run(&["topics", "reassign", "t", "--to", "2", "--execute"]);
+    let mut client = Client::connect(second.address);
+    let mut code =
+        |id| produce(&mut client, "t", &batch(Codec::None, &[(None, Some(&framed(id)), &[])])).0;
+    assert_eq!(eventually(|| code(known), |it| [0, INVALID].contains(it)), 0);
+    assert_eq!(code(known + 1000), INVALID);
+    assert_eq!(code(registry.register("t-value", r#""long""#)), 0);
 }

@@ -92,9 +92,12 @@ fn a_deletion_needs_its_own_setting_and_the_typed_name() {
     // Without a user's login the console would act with the node's rights.
     let authorizer =
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-    node.restart_with(
-        &[&on[..], &["--set", authorizer, "--set", "super.users=User:ANONYMOUS"]].concat(),
-    );
+    let with_acls =
+        [&on[..], &["--set", authorizer, "--set", "super.users=User:ANONYMOUS"]].concat();
+    node.restart_with(&with_acls);
+    assert_eq!(delete(&node, "delete-topic", "orders", "orders"), 401);
+    assert_eq!(["/metrics", "/status", "/ready"].map(|it| node.page(it).0), [401, 401, 200]);
+    node.restart_with(&[&with_acls[..], &["--set", "admin.login.enable=false"]].concat());
     assert_eq!(delete(&node, "delete-topic", "orders", "orders"), 403);
     node.restart_with(&on);
     node.run(&["groups", "describe", "g"]);

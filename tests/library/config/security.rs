@@ -16,7 +16,7 @@ fn an_unread_setting_is_reported_and_stops_the_start_if_it_would_close() {
         ("listener.name.client.ssl.client.auth=required", stops),
         ("listener.name.ssl.ssl.client.auth=required", stops),
         ("listener.name.open.ssl.client.auth=required", stops),
-        ("listener.name.admin.ssl.client.auth=required", stops),
+        ("listener.name.admin.ssl.client.auth=required\nadmin.ssl.enable=false", stops),
         ("listener.name.login.plain.ssl.client.auth=required", stops),
         ("listener.name.client.ssl.truststore.location=ca.pem", stops),
         ("listener.name.LOGIN.sasl.enabled.mechanisms=SCRAM-SHA-512", stops),
@@ -35,11 +35,7 @@ fn an_unread_setting_is_reported_and_stops_the_start_if_it_would_close() {
         ("listener.name.removed.ssl.truststore.location=ca.pem", warns),
         ("listener.name.login.scram.sha.256.sasl.jaas.config=a", warns),
         ("listener.name.clients.plain.sasl.jaas.config=a", warns),
-        (
-            "admin.listen=0.0.0.0:4\n\
-             authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-            warns,
-        ),
+        ("listener.name.admin.ssl.client.auth=required", is_silent),
         ("listener.name.clients.ssl.client.auth=required", is_silent),
         ("listener.name.others.ssl.client.auth=required", is_silent),
         ("listener.name.login.scram-sha-256.sasl.jaas.config=a", is_silent),
@@ -97,4 +93,30 @@ fn an_alteration_has_variables_only_in_secrets() {
     let check = |name| check_alterable(&map(&[(name, "${env:A}")]), false);
     assert!(check("listener.name.clients.ssl.keystore.password").is_ok());
     assert!(check("listener.name.clients.ssl.keystore.location").is_err());
+}
+
+#[test]
+fn the_http_ports_are_as_closed_as_the_listeners() {
+    let authorizer =
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let two = "listeners=A://:1,B://:2\nlistener.security.protocol.map=A:SSL,B:SSL\n\
+        inter.broker.listener.name=A";
+    for (lines, needs_login, tls_listener) in [
+        ("", false, None),
+        (authorizer, true, None),
+        ("admin.login.token=secret", true, None),
+        ("listeners=SASL_PLAINTEXT://:1", true, None),
+        ("listeners=SASL_SSL://:1", true, Some("SASL_SSL")),
+        ("listeners=SASL_SSL://:1\nadmin.login.enable=false\nadmin.ssl.enable=false", false, None),
+        ("listeners=SSL://:1", false, Some("SSL")),
+        ("listeners=SSL://:1\nssl.client.auth=required", true, Some("SSL")),
+        (&format!("{two}\nlistener.name.a.ssl.client.auth=required"), false, Some("B")),
+        (&format!("{two}\nlistener.name.b.ssl.client.auth=required"), true, Some("B")),
+    ] {
+        let settings = start(lines).unwrap().settings;
+        let found = (settings.admin_needs_login(), settings.admin_tls_listener());
+        assert_eq!(found, (needs_login, tls_listener), "{lines}");
+        assert_eq!(settings.admin_has_tls(), tls_listener.is_some(), "{lines}");
+        assert_ne!(settings.admin_tls_options().get("ssl.client.auth"), Some("required"));
+    }
 }

@@ -71,6 +71,7 @@ const OWN: &[&str] = &[
     "schema.registry.listen",
     "scrub.bytes.per.second",
     "scrub.interval.ms",
+    "security.downgrade.enable",
     "shard.cpus",
     "socket.send.zero.copy.enable",
     "super.users",

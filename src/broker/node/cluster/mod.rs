@@ -110,7 +110,7 @@ impl ClusterNode {
             epoch: i32::try_from(image.at.term + 1).expect("one term for each start"),
             records: image.founding_records(),
         });
-        let (cluster_id, is_broker) = (stored.map(|image| image.cluster_id), cluster.is_broker);
+        let cluster_id = stored.map(|image| image.cluster_id);
         let ((root, directory_id), is_restored) = (boot.first_directory(), boot.is_restored());
         let (root, directory_id) = match &cluster.metadata_log_home {
             Some((path, id)) => (FileName::new(path), *id),
@@ -130,7 +130,7 @@ impl ClusterNode {
         if stored.is_some_and(|image| image.is_member) {
             quorum.forbid_founding();
         }
-        quorum.hold_joining(is_broker);
+        quorum.hold_joining(true);
         if is_restored {
             quorum.distrust_log();
         }

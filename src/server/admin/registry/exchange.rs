@@ -74,11 +74,8 @@ impl RegistryHttp {
         let is_early = !security.has_loaded_alterations();
         let mut peer =
             RegistryPeer { connection, certified: None, is_early, audited: Mutex::default() };
-        match security.admin_tls() {
-            None => converse(&mut stream, |request| self.answer(request, &peer)).await,
-            Some(_) if first != [TLS_HANDSHAKE] => {
-                converse(&mut stream, |_| async { RegistryRefusal::NoTls.last_response() }).await;
-            }
+        match security.admin_tls().filter(|_| first == [TLS_HANDSHAKE]) {
+            None => converse(&mut stream, |request| self.answer_clear(request, &peer)).await,
             Some(tls) => {
                 let secured = self.access.shake_hands(&tls, &mut stream, host).await;
                 let Some((secured, certified)) = secured else { return };
@@ -88,6 +85,22 @@ impl RegistryHttp {
         }
         peer.connection.enter(ConnectionPhase::Receiving);
         discard_input(&stream).await;
+    }
+
+    async fn answer_clear(
+        &self,
+        request: Request<Incoming>,
+        peer: &RegistryPeer,
+    ) -> Response<Full<Bytes>> {
+        let security = &self.access.security;
+        if !security.refuses_clear_text(security.demands_logins() == Some(true)) {
+            return self.answer(request, peer).await;
+        }
+        let refusal = match security.admin_tls() {
+            Some(_) => RegistryRefusal::NoTls,
+            None => RegistryRefusal::NoCertificate,
+        };
+        refusal.last_response()
     }
 
     async fn answer(

@@ -20,7 +20,7 @@ use crate::admin::places::ConnectionPhase;
 use crate::audit::bounded;
 use crate::clock;
 use crate::metadata::CarriedRecords;
-use crate::security::{Security, StoredCredentials, registry_needs_login};
+use crate::security::{Security, StoredCredentials};
 use crate::types::{Principal, Requester, Timestamp};
 
 /// A login is checked again after this time: an identity provider may have withdrawn a key.
@@ -72,7 +72,6 @@ enum LoginQueue {
 
 pub(super) struct RegistryLogins {
     access: Arc<PortAccess>,
-    is_required: bool,
     digester: LoginDigester,
     cache: Mutex<BTreeMap<LoginDigest, CachedLogin>>,
     queues: Mutex<BTreeMap<LoginQueue, Weak<Semaphore>>>,
@@ -81,7 +80,6 @@ pub(super) struct RegistryLogins {
 impl RegistryLogins {
     pub(super) fn new(access: Arc<PortAccess>) -> Self {
         Self {
-            is_required: registry_needs_login(&access.security.settings()),
             access,
             digester: LoginDigester::random(),
             cache: Mutex::default(),
@@ -99,8 +97,10 @@ impl RegistryLogins {
         if peer.is_early && peer.certified.is_some() {
             return Err(RegistryRefusal::Starting);
         }
+        let is_required =
+            self.access.security.demands_logins().ok_or(RegistryRefusal::NoBrokers)?;
         let (principal, mechanism) = match (authorization, &peer.certified) {
-            (Some(header), _) if self.is_required => {
+            (Some(header), _) if is_required => {
                 let login = HttpLogin::parse(header).ok_or(RegistryRefusal::NoLogin)?;
                 let (digest, mechanism) = (self.digester.digest(&login), mechanism_of(&login));
                 match self.cached(&digest)? {
@@ -110,7 +110,7 @@ impl RegistryLogins {
                 }
             }
             (_, Some(principal)) => self.metadata().map(|_| (principal.clone(), CERTIFICATE))?,
-            _ if self.is_required => return Err(RegistryRefusal::NoLogin),
+            _ if is_required => return Err(RegistryRefusal::NoLogin),
             _ => return Ok(Requester { principal: Principal::anonymous(), host }),
         };
         let (who, mut audited) = (Requester { principal, host }, lock(&peer.audited));

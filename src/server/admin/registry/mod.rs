@@ -21,9 +21,7 @@ use self::exchange::RegistryHttp;
 use super::access::PortAccess;
 use crate::acl::{AclOperation, AclResource};
 use crate::audit::{AuditEvent, bounded};
-use crate::config::BrokerSettings;
 use crate::observer::Observer;
-use crate::security::registry_needs_login;
 use crate::types::Requester;
 
 const BACKLOG: i32 = 4096;
@@ -120,11 +118,6 @@ impl RegistryPort {
 
     pub fn address(&self) -> SocketAddr {
         self.address
-    }
-
-    /// Whether a node with these settings answers only clients that have logged in.
-    pub fn needs_login(settings: &BrokerSettings) -> bool {
-        registry_needs_login(settings)
     }
 
     /// Serves requests on a new thread until the process exits.

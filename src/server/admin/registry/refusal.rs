@@ -6,13 +6,14 @@ use hyper::header::{self, HeaderValue};
 use hyper::{Response, StatusCode};
 use serde_json::json;
 
-use crate::admin::access::challenge;
+use crate::admin::access::{NO_CERTIFICATE, challenge};
 
 const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum RegistryRefusal {
     NoTls,
+    NoCertificate,
     BrokenBody,
     NoLogin,
     WrongLogin,
@@ -22,6 +23,8 @@ pub(super) enum RegistryRefusal {
     Busy,
     Interrupted,
     Starting,
+    /// A controller cannot tell yet whether it needs a login.
+    NoBrokers,
 }
 
 impl RegistryRefusal {
@@ -29,6 +32,7 @@ impl RegistryRefusal {
     fn code_and_message(self) -> (u16, &'static str) {
         match self {
             Self::NoTls => (40001, "This schema registry speaks TLS: use https://"),
+            Self::NoCertificate => (40001, NO_CERTIFICATE),
             Self::BrokenBody => (40002, "The body of the request is incomplete or malformed"),
             Self::NoLogin => (
                 40101,
@@ -45,6 +49,7 @@ impl RegistryRefusal {
             Self::Busy => (42901, "Too many large requests or responses at once: try again"),
             Self::Interrupted => (50001, "The work on the request was interrupted"),
             Self::Starting => (50301, "This node has not loaded its users and ACLs yet: try again"),
+            Self::NoBrokers => (50301, "This controller knows no broker yet: try again"),
         }
     }
 
@@ -57,7 +62,7 @@ impl RegistryRefusal {
             Self::NoLogin | Self::WrongLogin => {
                 headers.insert(header::WWW_AUTHENTICATE, challenge());
             }
-            Self::Busy | Self::Starting => {
+            Self::Busy | Self::Starting | Self::NoBrokers => {
                 headers.insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
             }
             _ => {}

@@ -8,6 +8,7 @@ mod cluster;
 mod coordination;
 mod directories;
 mod following;
+mod http_ports;
 mod memory;
 mod network;
 mod operation;
@@ -162,7 +163,6 @@ impl BrokerSettings {
         if !errors.is_empty() {
             return Err(SettingErrors(errors));
         }
-        notices.extend(settings.open_admin_port());
         let key = |notice: &Notice| (matches!(notice, Notice::Doubtful(_)), notice.place().clone());
         notices.cold_sort_by_key(key);
         Ok(Resolved { settings, notices })

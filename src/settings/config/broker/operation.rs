@@ -6,8 +6,6 @@ use crate::config::error::SettingError;
 use crate::config::reader::Reader;
 use crate::config::security_options::Secret;
 
-const RECORDS: &str = "console.records.enable";
-
 /// The format of log lines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LogFormat {
@@ -35,8 +33,10 @@ pub struct OperationSettings {
     /// Set if `admin.listen` was configured explicitly, which rules out falling back to another
     /// address.
     pub admin_is_chosen: bool,
-    pub admin_has_tls: bool,
-    pub admin_needs_login: bool,
+    /// `admin.ssl.enable`; `None` leaves it to the listeners.
+    pub admin_ssl: Option<bool>,
+    /// `admin.login.enable`; `None` leaves it to the listeners.
+    pub admin_login: Option<bool>,
     pub admin_token: Option<Secret>,
     /// The names in `admin.allowed.hosts`.
     pub admin_hosts: Vec<String>,
@@ -56,20 +56,19 @@ pub struct OperationSettings {
 pub(super) fn read(reader: &Reader<'_>) -> Result<OperationSettings, SettingError> {
     let json = reader.text("log.format")? == "json";
     let given = |name| reader.text(name).map(|text| Some(text).filter(|it| !it.is_empty()));
+    let switch = |name| (!reader.is_null(name)).then(|| reader.boolean(name)).transpose();
     Ok(OperationSettings {
         admin_address: admin_address(reader)?,
         admin_is_chosen: !reader.is_default("admin.listen"),
-        admin_has_tls: reader.boolean("admin.ssl.enable")?,
-        admin_needs_login: reader.boolean("admin.login.enable")?,
+        admin_ssl: switch("admin.ssl.enable")?,
+        admin_login: switch("admin.login.enable")?,
         admin_token: Some(reader.text("admin.login.token")?)
             .filter(|it| !it.is_empty())
             .map(Secret),
         admin_hosts: reader.list("admin.allowed.hosts")?,
         console: ConsoleSettings {
             is_enabled: reader.boolean("console.enable")?,
-            shows_records: (!reader.is_null(RECORDS))
-                .then(|| reader.boolean(RECORDS))
-                .transpose()?,
+            shows_records: switch("console.records.enable")?,
             allows_changes: reader.boolean("console.changes.enable")?,
             allows_administration: reader.boolean("console.administration.enable")?,
         },

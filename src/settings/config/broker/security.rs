@@ -16,8 +16,6 @@ use crate::config::security_options::{Secret, SecurityOptions};
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
 const NO_AUTHORIZER: &str = "authorizer.class.name is not set, so every client may do everything: \
     set it to org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-const OPEN_ADMIN_PORT: &str = "/metrics and /status show topics and groups without a login, in \
-    spite of ACLs: set admin.login.enable to true, or to false if the network protects the port";
 const CLEAR_PASSWORDS: &str = "without TLS, PLAIN and OAUTHBEARER send their secrets over the \
     network as clear text: use SASL_SSL or SCRAM";
 
@@ -27,6 +25,8 @@ pub struct SecuritySettings {
     pub is_used: bool,
     /// `None` if every client may do everything.
     pub authorizer: Option<AuthorizerSettings>,
+    /// Whether the node may join its cluster with less security than the other nodes have.
+    pub allows_downgrade: bool,
     pub audit: AuditSettings,
     pub tokens: TokenSettings,
     /// The client and controller listeners that are not plaintext, by name.
@@ -141,16 +141,6 @@ impl BrokerSettings {
         options
     }
 
-    /// A warning if the admin port shows any host the names that ACLs hide.
-    pub(super) fn open_admin_port(&self) -> Option<Notice> {
-        let given = self.layers.given("admin.listen")?;
-        let is_open = !self.operation.admin_address?.ip().is_loopback()
-            && self.security.authorizer.is_some()
-            && !self.is_set("admin.login.enable");
-        let (place, problem) = (given.place.clone(), OPEN_ADMIN_PORT.to_owned());
-        is_open.then(|| Notice::Doubtful(SettingError::new(place, "admin.listen", None, problem)))
-    }
-
     /// The client properties with which this node connects to other nodes.
     pub fn client_options(&self, to: &Outgoing) -> SecurityOptions {
         let mut options = self.security_options(&to.listener, to.mechanism.as_deref());
@@ -192,6 +182,7 @@ pub(super) fn read(
             file,
         },
         authorizer,
+        allows_downgrade: reader.boolean("security.downgrade.enable")?,
         tokens: tokens(reader)?,
         listeners: secured,
         login_bytes_max: reader

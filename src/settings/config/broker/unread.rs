@@ -69,7 +69,12 @@ impl<'a> OwnListeners<'a> {
         let of_controller = settings.cluster.iter().flat_map(|it| &it.controller_listeners);
         let all = settings.listeners.iter().chain(of_controller);
         let all = all.map(|it| (it.endpoint.name.to_lowercase(), it.protocol));
-        let admin = match settings.operation.admin_has_tls {
+        // A port that only borrows a listener's TLS must not pass for a reader of mistaken settings.
+        let is_own =
+            |name: &str| name.strip_prefix(PREFIX).is_some_and(|it| it.starts_with("admin."));
+        let is_configured = settings.operation.admin_ssl.is_some()
+            || settings.layers.effective().any(|(name, _)| is_own(name));
+        let admin = match is_configured && settings.admin_has_tls() {
             true => SecurityProtocol::Tls,
             false => SecurityProtocol::Plaintext,
         };

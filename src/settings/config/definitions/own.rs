@@ -20,15 +20,19 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
     row("admin.listen", Text, Some("127.0.0.1:9644"), Any, ReadOnly, Effective,
         "The address of the HTTP server for metrics and health checks, as ADDRESS:PORT; an empty \
          value disables the server."),
-    row("admin.ssl.enable", Boolean, Some("false"), Any, ReadOnly, Effective,
-        "Whether the admin port speaks HTTPS, with the settings listener.name.admin.ssl.* or else \
-         ssl.*."),
-    row("admin.login.enable", Boolean, Some("false"), Any, ReadOnly, Effective,
-        "Whether the admin port asks for a login, except for its health checks."),
+    row("admin.ssl.enable", Boolean, None, Any, ReadOnly, Effective,
+        "Whether the admin port and the schema registry speak only HTTPS; if unset, they offer it \
+         if a listener has TLS, and then take no login without it."),
+    row("admin.login.enable", Boolean, None, Any, ReadOnly, Effective,
+        "Whether the admin port asks for a login, except for its health checks; if unset, it does \
+         with SASL, an authorizer, required client certificates or admin.login.token."),
     row("admin.login.token", Password, None, Any, ReadOnly, Effective,
         "A bearer token that the admin port accepts as a login, for example from Prometheus."),
     row("admin.allowed.hosts", List, Some(""), ItemsOrNone, ReadOnly, Effective,
         "Further host names under which the admin port may be requested."),
+    row("security.downgrade.enable", Boolean, Some("false"), Any, ReadOnly, Effective,
+        "Whether the node may join its cluster without the ACLs, logins or TLS of the other nodes; \
+         set it for the restart that turns them off."),
     row("console.enable", Boolean, Some("true"), Any, ReadOnly, Effective,
         "Whether the admin port serves the web console, and the node keeps an hour of its groups' \
          lag for it."),

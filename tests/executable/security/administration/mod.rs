@@ -4,5 +4,6 @@ mod alterations;
 pub mod cluster;
 mod denials;
 mod forwarding;
+mod joining;
 mod listener;
 mod loading;

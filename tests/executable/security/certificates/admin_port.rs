@@ -9,10 +9,11 @@ use base64::engine::general_purpose::STANDARD;
 use millstream::security::rustls::StreamOwned;
 use millstream::security::tls::TlsClient;
 use millstream_testing::broker::{Broker, serve_command, with_defaults};
-use millstream_testing::command::failure;
+use millstream_testing::command::{failure, finish, millstream};
 use millstream_testing::folder::Folder;
 use millstream_testing::ports::free_address;
 use millstream_testing::waiting::eventually;
+use rustix::net::{AddressFamily, SocketType, bind, connect, socket};
 
 use super::{client, fixture, has};
 
@@ -188,6 +189,8 @@ fn the_console_does_not_lend_the_nodes_certificate() {
             format!("ssl.truststore.location={}", fixture("ca.pem")),
             "inter.broker.listener.name=SSL".to_owned(),
             "node.id=1".to_owned(),
+            "admin.login.enable=false".to_owned(),
+            "admin.ssl.enable=false".to_owned(),
             "console.records.enable=true".to_owned(),
             "console.changes.enable=true".to_owned(),
             setting.to_owned(),
@@ -216,6 +219,8 @@ fn the_console_reaches_a_standalone_broker_that_has_only_tls() {
             format!("ssl.keystore.location={}", fixture(store)),
             format!("ssl.truststore.location={}", fixture("ca.pem")),
             format!("ssl.client.auth={client_auth}"),
+            "admin.login.enable=false".to_owned(),
+            "admin.ssl.enable=false".to_owned(),
         ];
         let _broker = start(&folder, &settings);
         let page = |path| get(address, None, path, VISITOR).unwrap().1;
@@ -238,7 +243,86 @@ fn a_user_logs_in_to_the_console_of_a_standalone_broker_without_a_trust_store() 
     let _broker = start(&folder, &settings);
     for (password, status) in [("right", 200), ("wrong", 401)] {
         let login = post("login", &format!(r#"{{"user":"ann","password":"{password}"}}"#));
-        assert_eq!(send(address, None, &login).unwrap().0, status);
+        assert_eq!(send(address, Some(&client(TRUST)), &login).unwrap().0, status);
+    }
+}
+
+#[test]
+fn no_port_takes_a_password_without_the_tls_of_the_listeners() {
+    let (folder, address, registry) = (Folder::temporary(), free_address(), free_address());
+    let mut settings = vec![
+        format!("listeners=SASL_SSL://{}", free_address()),
+        format!("admin.listen={address}"),
+        format!("schema.registry.listen={registry}"),
+        format!("listener.name.sasl_ssl.ssl.keystore.location={}", fixture("sec1.pem")),
+        "sasl.enabled.mechanisms=PLAIN".to_owned(),
+        "sasl.jaas.config=PlainLoginModule required user_ann=\"right\";".to_owned(),
+    ];
+    let (broker, tls) = (start(&folder, &settings), client(TRUST));
+    let (none, ann) = ("connection: close", format!("connection: close\r\n{}", basic("ann:right")));
+    for (port, path) in [(address, "/metrics"), (address, "/status"), (registry, "/subjects")] {
+        let status = |tls, header| get(port, tls, path, header).unwrap().0;
+        eventually(|| status(Some(&tls), &ann), |it| *it == 200);
+        assert_eq!(
+            [status(Some(&tls), none), status(None, none), status(None, &ann)],
+            [401, 400, 400]
+        );
+    }
+    for (path, tls) in
+        ["/health", "/ready", "/in-sync"].iter().flat_map(|it| [(it, None), (it, Some(&tls))])
+    {
+        assert_eq!(get(address, tls, path, none).unwrap().0, 200, "{path}");
+    }
+    let login = post("login", r#"{"user":"ann","password":"right"}"#);
+    assert_eq!(send(address, None, &login).unwrap().0, 400);
+
+    broker.stop().unwrap();
+    settings.push("admin.login.enable=false".to_owned());
+    let _broker = start(&folder, &settings);
+    assert_eq!(get(address, None, "/metrics", none).unwrap().0, 200);
+    assert_eq!(send(address, None, &login).unwrap().0, 400);
+}
+
+#[test]
+fn the_console_applies_acls_to_the_viewers_address() {
+    let (folder, address, brokers) = (Folder::temporary(), free_address(), free_address());
+    let settings = [
+        format!("listeners=PLAINTEXT://{brokers},SASL_PLAINTEXT://{}", free_address()),
+        format!("admin.listen={address}"),
+        "sasl.enabled.mechanisms=PLAIN".to_owned(),
+        "sasl.jaas.config=PlainLoginModule required user_ann=\"a\";".to_owned(),
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned(),
+        "super.users=User:ANONYMOUS".to_owned(),
+        "console.changes.enable=true".to_owned(),
+    ];
+    let _broker = start(&folder, &settings);
+    let run = |line: &str| {
+        let line = format!("{line} --bootstrap {brokers}");
+        let output = finish(millstream(&Vec::from_iter(line.split(' '))), b"");
+        assert!(output.status.success(), "{output:?}");
+    };
+    ["open", "closed"].iter().for_each(|topic| run(&format!("topics create {topic}")));
+    run("acls create --principal ann --operation all --topic *");
+    run("acls create --principal ann --deny --host 127.0.0.7 --operation read --topic closed");
+    run("acls create --principal * --deny --host 127.0.0.8 --operation all --topic *");
+    let login = send(address, None, &post("login", r#"{"user":"ann","password":"a"}"#)).unwrap().1;
+    let visitor = format!("{VISITOR} {}", login.rsplit('"').nth(1).unwrap());
+    let requests = [
+        post("records", r#"{"topic":"open"}"#),
+        post("records", r#"{"topic":"closed"}"#),
+        format!("GET /api/topics HTTP/1.1\r\n{VISITOR}\r\n\r\n"),
+        post("create-topic", r#"{"topic":"made"}"#),
+    ];
+    for (host, statuses) in [(8, [403; 4]), (7, [200, 403, 200, 403]), (1, [200; 4])] {
+        let status = |request: &String| {
+            let socket = socket(AddressFamily::INET, SocketType::STREAM, None).unwrap();
+            bind(&socket, &SocketAddr::from(([127, 0, 0, host], 0))).unwrap();
+            connect(&socket, &address).unwrap();
+            let mut socket = TcpStream::from(socket);
+            socket.write_all(request.replace(VISITOR, &visitor).as_bytes()).unwrap();
+            io::read_to_string(socket).unwrap()[9..12].parse::<u16>().unwrap()
+        };
+        assert_eq!(requests.each_ref().map(status), statuses, "127.0.0.{host}");
     }
 }
 

@@ -89,8 +89,16 @@ fn the_admin_port_takes_a_password_a_token_or_a_certificate() {
 }
 
 #[test]
-fn a_profile_with_tls_reaches_an_admin_port_without_it() {
+fn by_default_the_admin_port_needs_tls_and_a_login() {
     let broker = SecuredBroker::start("");
+    broker.admin("millstream slowlog");
+    broker.fails("millstream slowlog --admin $ADMIN --tls-ca ca.pem", "asks for a login");
+    broker.fails("millstream slowlog --admin http://$ADMIN --profile admin", "speaks TLS");
+}
+
+#[test]
+fn a_profile_with_tls_reaches_an_admin_port_without_it() {
+    let broker = SecuredBroker::start("admin.ssl.enable=false\nadmin.login.enable=false\n");
     broker.admin("millstream slowlog");
     broker.fails("millstream slowlog --admin $ADMIN --tls-ca ca.pem", "does not speak TLS");
 }

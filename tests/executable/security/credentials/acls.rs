@@ -180,7 +180,7 @@ fn acls_need_permissions_on_the_cluster() {
 fn a_node_without_an_authorizer_serves_and_warns_of_acls() {
     alone_and_forwarded(OPEN, |node| {
         assert_eq!(create(&mut node.anonymous(), &[grant("t")]), [0]);
-        node.restart(&[]);
+        node.restart(&["security.downgrade.enable=true"]);
         assert_eq!(describe(&mut node.anonymous(), &ALL), Err(ErrorCode::SecurityDisabled.code()));
         let log = node.stop();
         assert!(log.contains("has ACLs, but this node has no authorizer.class.name"), "{log}");

@@ -47,6 +47,7 @@ impl Secured {
         ];
         let fixed = [
             "admin.listen=127.0.0.1:0",
+            "admin.login.enable=false",
             "ssl.client.auth=required",
             "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256",
             "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
