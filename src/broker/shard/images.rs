@@ -124,6 +124,11 @@ impl Shard {
         self.node.as_ref().filter(|_| !is_current)?.altering_image()
     }
 
+    /// On the first shard: whether the node joins its cluster in this run.
+    pub fn is_new_member(&self) -> bool {
+        self.node.as_ref().is_some_and(|node| node.is_new)
+    }
+
     /// False until a new or restored node has caught up: it may lack alterations that were in force.
     pub fn knows_alterations(&self) -> bool {
         self.view.serving

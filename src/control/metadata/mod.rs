@@ -7,6 +7,7 @@
 
 mod admission;
 mod bucket;
+mod deleted_credentials;
 mod feature;
 mod image;
 mod journal;
@@ -22,6 +23,7 @@ mod topic_table;
 
 pub use self::admission::add_listeners_advice;
 pub use self::bucket::{BUCKET_FULL, BUCKET_MATCHED, BUCKET_OWNER, BUCKET_SOURCE};
+pub use self::deleted_credentials::credential_key;
 pub use self::feature::{
     DEAD_LETTERS_LEVEL, DELIVERY_LEVEL, ELIGIBLE_LEADERS_VERSION, FEATURES, FORMAT_11_LEVEL,
     Feature, GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION, MILLSTREAM_REGISTRY,

@@ -270,7 +270,7 @@ impl Pump {
         known.knows_alterations = shard.knows_alterations();
         known.settings = Arc::downgrade(settings);
         known.images = images.map(|it| it.map(Arc::downgrade));
-        self.core.security.note_credentials(&shard.image().carried);
+        self.core.security.note_credentials(shard.image(), shard.is_new_member());
         crate::log_level::publish(&settings.operation.log_level);
         let settings = self.altered_settings();
         let carried = self.core.shard.image_with_acls().map(|it| &it.carried);

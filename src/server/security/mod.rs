@@ -31,7 +31,7 @@ use self::renewable::{Demanded, Renew, Renewable};
 use self::replaced::ReplacedPasswords;
 use self::sources::SourceConnectors;
 use crate::config::{BrokerSettings, MirrorSource, Outgoing, Place, SecurityOptions};
-use crate::metadata::CarriedRecords;
+use crate::metadata::{CarriedRecords, Image};
 use crate::types::Timestamp;
 
 /// The `tracing` target of this module's lines.
@@ -383,8 +383,8 @@ impl Security {
 
     /// Takes the credentials that are durable in the journal. A mark must not be ahead of them, or
     /// controllers that crash together would accept neither password from each other.
-    pub(crate) fn note_credentials(&self, durable: &CarriedRecords) {
-        if self.replaced.note(durable) {
+    pub(crate) fn note_credentials(&self, durable: &Image, is_new_member: bool) {
+        if self.replaced.note(durable, is_new_member) {
             let _ = self.wake_watcher.try_send(());
         }
     }

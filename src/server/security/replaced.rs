@@ -1,19 +1,20 @@
 //! Remembers that a stored SCRAM credential has replaced the password in the node's JAAS entry.
 //!
-//! Kafka's metadata keeps no trace of a deleted credential, and a Kafka controller may delete one.
-//! So each node keeps a *mark* for each such account: an empty file, which cannot be torn.
+//! A Kafka controller keeps no trace of a credential that it deletes. So each node keeps a *mark* for
+//! each such account: an empty file, which cannot be torn. A node that joins with an empty disk also
+//! takes marks from the deletions that Millstream's controllers have recorded. Later runs do not, so
+//! that an operator who is locked out can still remove the files.
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use millstream_security::sasl::{Credentials as _, SaslServer};
 
 use super::{StoredCredentials, TARGET};
-use crate::metadata::CarriedRecords;
-use crate::record::crc32c;
+use crate::metadata::{CarriedRecords, Image, credential_key};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum AccountMark {
@@ -30,6 +31,8 @@ struct WatchedAccounts {
     /// By mechanism code and user. An account stays when its entry is altered, since it may return.
     marks: BTreeMap<(i8, String), AccountMark>,
     credentials: Option<CarriedRecords>,
+    /// [`Image::deleted_credentials`], in the run in which the node joins its cluster.
+    deleted: Option<Arc<BTreeMap<String, String>>>,
 }
 
 impl WatchedAccounts {
@@ -38,7 +41,14 @@ impl WatchedAccounts {
         let Some(stored) = self.credentials.as_ref().map(StoredCredentials) else { return false };
         let mut has_news = false;
         for ((mechanism, user), mark) in &mut self.marks {
-            if *mark == AccountMark::NotDue && stored.scram(*mechanism, user).is_some() {
+            let was_deleted = || {
+                self.deleted
+                    .as_ref()
+                    .is_some_and(|it| it.contains_key(&credential_key(*mechanism, user)))
+            };
+            if *mark == AccountMark::NotDue
+                && (stored.scram(*mechanism, user).is_some() || was_deleted())
+            {
                 (*mark, has_news) = (AccountMark::Due, true);
             }
         }
@@ -73,9 +83,10 @@ impl ReplacedPasswords {
     }
 
     /// Returns whether [`Self::write_marks`] has new work.
-    pub(super) fn note(&self, credentials: &CarriedRecords) -> bool {
+    pub(super) fn note(&self, image: &Image, is_new_member: bool) -> bool {
         let mut accounts = self.accounts();
-        accounts.credentials = Some(credentials.clone());
+        accounts.credentials = Some(image.carried.clone());
+        accounts.deleted = image.deleted_credentials().filter(|_| is_new_member).cloned();
         accounts.compare()
     }
 
@@ -109,9 +120,8 @@ impl ReplacedPasswords {
     }
 }
 
-/// A user name may not fit into a file name. Equal checksums can only invalidate a password.
 fn mark_path(directory: &Path, mechanism: i8, user: &str) -> PathBuf {
-    directory.join(format!("scram-replaced.{mechanism}.{:08x}", crc32c(user.as_bytes())))
+    directory.join(format!("scram-replaced.{}", credential_key(mechanism, user)))
 }
 
 fn create_durably(directory: &Path, path: &Path) -> io::Result<()> {

@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 
 use aws_lc_rs::{digest, hmac};
 
-use super::{CredentialOutcome, SecretBytes, SecurityAnswer, SecurityRefusal, add, predates};
+use super::{
+    CredentialOutcome, SecretBytes, SecurityAnswer, SecurityRefusal, add, add_record, predates,
+};
 use crate::controller::Batch;
-use crate::metadata::{Image, metadata_level};
+use crate::metadata::{Image, MetadataRecord, metadata_level};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::metadata_records::{
     RemoveUserScramCredentialRecord, UserScramCredentialRecord,
@@ -64,6 +66,11 @@ pub(super) fn alter(
     for (user, checked) in by_user {
         if let Ok((change, _, algorithm)) = checked {
             write(change, algorithm, batch)?;
+            // A standalone broker that loses its disk loses all of its metadata.
+            if image.is_member && change.credential.is_none() {
+                let trace = MetadataRecord::deleted_credential(change.mechanism, user);
+                add_record(batch, trace)?;
+            }
         }
         let outcome = checked.map(|(change, mechanism, _)| CredentialOutcome {
             mechanism,

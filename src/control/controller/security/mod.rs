@@ -90,8 +90,11 @@ fn add<'a>(batch: &mut Batch, record: &impl CarriedMessage<'a>) -> Result<(), Se
     let record = CarriedRecord::new(0, record).map_err(|_| {
         SecurityRefusal::new(ErrorCode::InvalidRequest, "a name is longer than 32767 bytes")
     })?;
-    let fits =
-        batch.records.len() < RECORDS_MAX && batch.add(vec![MetadataRecord::Carried(record)]);
+    add_record(batch, MetadataRecord::Carried(record))
+}
+
+fn add_record(batch: &mut Batch, record: MetadataRecord) -> Result<(), SecurityRefusal> {
+    let fits = batch.records.len() < RECORDS_MAX && batch.add(vec![record]);
     if fits { Ok(()) } else { Err(EXCESSIVE) }
 }
 
