@@ -88,6 +88,8 @@ pub struct ClusterNode {
     /// Set once an event of the quorum has failed. The process exits at the end of the turn, and
     /// no later event may be executed until then.
     pub has_failed: bool,
+    /// Set if this run began without any metadata of a cluster, as on an empty disk.
+    pub is_new: bool,
 }
 
 impl ClusterNode {
@@ -110,7 +112,7 @@ impl ClusterNode {
             epoch: i32::try_from(image.at.term + 1).expect("one term for each start"),
             records: image.founding_records(),
         });
-        let (cluster_id, is_broker) = (stored.map(|image| image.cluster_id), cluster.is_broker);
+        let cluster_id = stored.map(|image| image.cluster_id);
         let ((root, directory_id), is_restored) = (boot.first_directory(), boot.is_restored());
         let (root, directory_id) = match &cluster.metadata_log_home {
             Some((path, id)) => (FileName::new(path), *id),
@@ -130,7 +132,7 @@ impl ClusterNode {
         if stored.is_some_and(|image| image.is_member) {
             quorum.forbid_founding();
         }
-        quorum.hold_joining(is_broker);
+        quorum.hold_joining(true);
         if is_restored {
             quorum.distrust_log();
         }
@@ -150,6 +152,7 @@ impl ClusterNode {
             membership: None,
             outputs: cluster.is_controller.then_some(NodeOutput::Listen).into_iter().collect(),
             has_failed: false,
+            is_new: stored.is_none_or(|image| !image.is_member),
         };
         node.report_fitness(Offset::ZERO);
         Some(node)
