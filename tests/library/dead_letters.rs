@@ -97,6 +97,19 @@ impl Bench {
         self.log.push((last, bytes));
     }
 
+    fn end_transaction(&mut self, offset: i64) {
+        let base_offset = Offset::new(offset);
+        let options =
+            BatchOptions { base_offset, transactional: true, control: true, ..Default::default() };
+        let (mut builder, mut bytes) = (BatchBuilder::new(options), Vec::new());
+        let (key, value) = (Some(&[0, 0, 0, 1][..]), Some(&[0; 6][..]));
+        builder
+            .append(&NewRecord { timestamp: Timestamp::new(5), key, value, headers: &[] })
+            .unwrap();
+        builder.finish(&mut bytes).unwrap();
+        self.log.push((offset, bytes));
+    }
+
     fn push(&mut self, group: &str, first: i64, last: i64, cause: DeadCause) {
         let (first, last) = (Offset::new(first), Offset::new(last));
         let range = DeadRange { first, last, delivery_count: 2, cause };
@@ -197,6 +210,7 @@ impl Bench {
 fn a_letter_has_kafkas_headers_and_its_record_only_on_request() {
     let mut bench = Bench::new();
     bench.topic.copies = false;
+    bench.produce(0, Codec::None, &[1; 8]);
     bench.push("g", 7, 7, DeadCause::Exhausted);
     bench.reject(4, 4);
     bench.run(1);
@@ -308,24 +322,50 @@ fn a_damaged_record_is_not_copied_and_does_not_stop_the_others() {
 }
 
 #[test]
-fn records_are_archived_without_letters_if_no_topic_can_take_them() {
+fn records_wait_while_no_topic_can_take_their_letters() {
     let mut bench = Bench::new();
+    bench.produce(0, Codec::None, &[1, 2, 3]);
     bench.reject(0, 1);
+    bench.run_by(60, &LetterRoute::Forbidden { topic: "x".into(), problem: "no".to_owned() });
+    bench.topic.bytes_max = 100;
+    bench.run(60);
+    assert_eq!(bench.written(), []);
+    bench.topic.bytes_max = 1000;
+    bench.run(5);
+    assert_eq!(bench.written(), [(0, Some(1)), (1, Some(2))]);
+    assert!(bench.failures.drain(..).all(|(_, dropped)| dropped == 0));
+    // Only deleting the group's setting gives waiting letters up, and they are counted.
+    bench.reject(2, 2);
     bench.run_by(1, &LetterRoute::Off);
-    bench.reject(2, 4);
-    bench.run_by(1, &LetterRoute::Refused { topic: "x".into(), problem: "no".to_owned() });
-    (bench.topic.copies, bench.topic.bytes_max) = (false, 100);
-    bench.reject(5, 6);
-    bench.run(1);
-    assert_eq!(bench.archived, [0, 1, 2, 3, 4, 5, 6]);
-    assert_eq!(bench.failures.iter().map(|(_, dropped)| *dropped).collect::<Vec<_>>(), [3, 2]);
-    assert!(bench.letters.is_empty());
+    assert_eq!((&bench.archived[..], bench.failures[0].1), (&[0, 1, 2][..], 1));
+}
+
+#[test]
+fn transaction_markers_get_no_letters() {
+    for copies in [true, false] {
+        let mut bench = Bench::new();
+        bench.topic.copies = copies;
+        for offset in [0, 2, 4] {
+            bench.produce(offset, Codec::None, &[1]);
+            bench.end_transaction(offset + 1);
+        }
+        // The last delivery of an offset has no other, so a marker can be given up alone.
+        for (first, last) in [(0, 4), (5, 5)] {
+            bench.push("g", first, last, DeadCause::Exhausted);
+            bench.run(1);
+        }
+        let letters: Vec<_> =
+            bench.letters.iter().map(|it| (it.offset(), it.value_bytes)).collect();
+        assert_eq!(letters, [0, 2, 4].map(|offset| (offset, copies.then_some(1))));
+        assert_eq!((bench.archived, bench.failures), (vec![0, 1, 2, 3, 4, 5], vec![]));
+    }
 }
 
 #[test]
 fn few_attempts_run_at_once_and_a_forgotten_one_archives_nothing() {
     let mut bench = Bench::new();
     (bench.topic.copies, bench.held) = (false, Some(Vec::new()));
+    bench.produce(0, Codec::None, &[1; 100]);
     for group in 0..100 {
         bench.push(&format!("{group:02}"), group, group, DeadCause::Rejected);
     }

@@ -146,7 +146,8 @@ pub(super) struct LoadOptions {
     #[arg(long, value_name = "WEIGHTS", value_parser = weight, value_delimiter = ',', requires = "rate",
         conflicts_with = "flat_out", help_heading = "Topics")]
     pub(super) partition_weights: Vec<f64>,
-    /// Replicas of each new partition [default: the broker's default.replication.factor]
+    /// Replicas of each new partition [default: one for each broker up to three, or
+    /// default.replication.factor if that is set]
     #[arg(long, value_name = "N", help_heading = "Topics")]
     pub(super) replication_factor: Option<i16>,
     /// A setting of new topics, such as ack.durability=memory; may be given several times

@@ -68,7 +68,8 @@ Examples:
         /// Number of partitions [default: the broker's num.partitions]
         #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
         partitions: Option<i32>,
-        /// Number of replicas of each partition [default: the broker's default.replication.factor]
+        /// Number of replicas of each partition [default: one for each broker up to three, or
+        /// default.replication.factor if that is set]
         #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
         replication_factor: Option<i16>,
         /// A setting of the topic, such as retention.ms=1h; may be given several times

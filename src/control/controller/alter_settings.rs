@@ -5,15 +5,17 @@ use std::collections::BTreeMap;
 
 use super::setting_authors::{authors_after, without_authors};
 use super::{
-    Answer, Batch, Decision, Policy, TOO_LARGE, mirroring, own_settings, schemas_topic, tiering,
+    Answer, Batch, Decision, LEVEL_TOO_LOW, Policy, TOO_LARGE, mirroring, own_settings,
+    replica_defaults, schemas_topic, tiering,
 };
 use crate::config::{
     self, ClientMetricsSettings, Definition, Effect, GroupSettings, Operation, TopicSettings,
-    altered_list, check_alterable,
+    altered_list, check_alterable, dead_letter_topic,
 };
 use crate::metadata::{
-    ELIGIBLE_LEADERS_VERSION, IN_SYNC_MIN_SETTING, Image, InvalidTopicName, MILLSTREAM_REPLICATION,
-    MetadataRecord, put, resource_type, shown_setting, tally, validate_topic_name,
+    DEAD_LETTERS_LEVEL, ELIGIBLE_LEADERS_VERSION, IN_SYNC_MIN_SETTING, Image, InvalidTopicName,
+    MILLSTREAM_REPLICATION, MetadataRecord, SHARE_VERSION, put, resource_type, shown_setting,
+    tally, validate_topic_name,
 };
 use crate::types::{NodeId, Requester};
 
@@ -92,7 +94,9 @@ pub(super) fn decide(
             alter(image, policy, alteration)
         };
         results.push(result.and_then(|(before, after)| {
-            let fits = batch.add(difference((*resource_type, resource), &before, &after));
+            let mut records = difference((*resource_type, resource), &before, &after);
+            records.extend(replica_defaults::note_choice(image, alteration));
+            let fits = batch.add(records);
             fits.then_some(()).ok_or(AlterSettingsError::TooLarge)
         }));
     }
@@ -293,7 +297,13 @@ fn check_settings(
         resource_type::GROUP => {
             let check = |it: &Settings| GroupSettings::resolve(it, policy.settings).map(drop);
             check(&in_effect((before, after), |it| check(it).is_ok()))
-                .map_err(|error| AlterSettingsError::Setting(error.to_string()))
+                .map_err(|error| AlterSettingsError::Setting(error.to_string()))?;
+            let named =
+                dead_letter_topic(after).filter(|it| Some(*it) != dead_letter_topic(before));
+            match named.is_some() && image.feature_level(SHARE_VERSION) < DEAD_LETTERS_LEVEL {
+                true => Err(AlterSettingsError::Setting(LEVEL_TOO_LOW.to_owned())),
+                false => Ok(()),
+            }
         }
         resource_type::CLIENT_METRICS => {
             let after =

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::placement::{self, ALL_CORDONED, DirectoryChooser, InvalidAssignment, PARTITIONS_MAX};
+use super::replica_defaults::ReplicaDefaults;
 use super::{Allowance, Answer, Batch, Decision, Exhausted, Policy, TOO_LARGE, schemas_topic};
 use crate::metadata::{
     Image, InvalidTopicName, MetadataRecord, name_in_metrics, resource_type, tally,
@@ -35,7 +36,7 @@ pub struct CreatedTopic {
     pub name: String,
     pub partitions: i32,
     pub replication_factor: i16,
-    /// The settings that the request set explicitly.
+    /// The settings that are stored on the topic.
     pub settings: BTreeMap<String, String>,
 }
 
@@ -103,13 +104,14 @@ pub(super) fn decide(
         in_metrics.extend(known.map(|name| (name_in_metrics(name), name)));
     }
     let mut directories = DirectoryChooser::of(image, policy);
+    let defaults = ReplicaDefaults::of(image, policy.settings);
     let mut partitions_left = PARTITIONS_MAX as usize;
     let results = topics.iter().map(|topic| {
         if names[topic.name.as_str()] > 1 {
             return Err(CreateTopicError::Duplicate(topic.name.clone()));
         }
         check_name(image, &in_metrics, &topic.name)?;
-        let plan = plan(image, policy, prng, topic, partitions_left)?;
+        let plan = plan(image, policy, prng, topic, &defaults, partitions_left)?;
         let count = plan.replicas.len();
         partitions_left = partitions_left.checked_sub(count).ok_or(CreateTopicError::TooMany)?;
         allowance.take(count).map_err(CreateTopicError::Exhausted)?;
@@ -164,13 +166,17 @@ fn plan(
     policy: &Policy<'_>,
     prng: &mut Prng,
     topic: &NewTopic,
+    defaults: &ReplicaDefaults<'_>,
     left: usize,
 ) -> Result<Plan, CreateTopicError> {
     if !image.is_member && policy.log_directories.is_empty() {
         return Err(CreateTopicError::AllCordoned);
     }
+    let takes_defaults = topic.assignments.is_empty() && topic.replication_factor == -1;
     let replicas = if topic.assignments.is_empty() {
-        spread(image, policy, prng, topic, left)?
+        let factor =
+            if takes_defaults { defaults.factor(&topic.name) } else { topic.replication_factor };
+        spread(image, policy, prng, topic, factor, left)?
     } else {
         assigned(image, topic)?
     };
@@ -186,6 +192,9 @@ fn plan(
         };
         settings.insert(name.clone(), value.clone());
     }
+    if takes_defaults {
+        defaults.add_settings(&topic.name, &mut settings);
+    }
     super::mirroring::review_new_topic(&mut settings)
         .and_then(|()| super::tiering::check_topic(image, policy, [&BTreeMap::new(), &settings]))
         .and_then(|()| super::own_settings::check(image, policy, settings.iter()))
@@ -199,6 +208,7 @@ fn spread(
     policy: &Policy<'_>,
     prng: &mut Prng,
     topic: &NewTopic,
+    wanted: i16,
     left: usize,
 ) -> Result<Vec<Vec<NodeId>>, CreateTopicError> {
     let defaults = &policy.settings.topic_creation;
@@ -206,10 +216,6 @@ fn spread(
     if !(1..=PARTITIONS_MAX).contains(&count) {
         return Err(CreateTopicError::Partitions(topic.partitions));
     }
-    let wanted = match topic.replication_factor {
-        -1 => placement::default_factor(image, policy.settings, &topic.name),
-        other => other,
-    };
     let brokers = image.brokers.len();
     let factor = usize::try_from(wanted).ok().filter(|factor| (1..=brokers).contains(factor));
     let factor = factor.ok_or(CreateTopicError::ReplicationFactor { wanted, brokers })?;

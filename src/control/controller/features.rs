@@ -1,11 +1,17 @@
 //! Feature levels (KIP-584): the protocol and record versions that the whole cluster agrees on.
 
 use super::{Answer, Decision};
+use crate::config::dead_letter_topic;
 use crate::metadata::{
-    ELIGIBLE_LEADERS_VERSION, FEATURES, Feature, Image, KRAFT_VERSION, METADATA_VERSION,
-    MILLSTREAM_REPLICATION, MetadataRecord, known_features, metadata_level, tally,
+    DEAD_LETTERS_LEVEL, ELIGIBLE_LEADERS_VERSION, FEATURES, Feature, Image, KRAFT_VERSION,
+    METADATA_VERSION, MILLSTREAM_REPLICATION, MetadataRecord, SHARE_VERSION, known_features,
+    metadata_level, resource_type, tally,
 };
 use crate::types::NodeId;
+
+/// Why a group cannot have a dead letter topic below [`DEAD_LETTERS_LEVEL`].
+pub const LEVEL_TOO_LOW: &str = "errors.deadletterqueue.topic.name needs share.version=2: run \
+                                 `millstream cluster set-feature share.version=2`";
 
 /// A requested change of a feature's level.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -106,7 +112,24 @@ fn check(image: &Image, update: &FeatureUpdate) -> Result<(), FeatureUpdateError
     if update.level < present && !downgrade {
         return Err(FeatureUpdateError::Downgrade { name: name.clone(), present });
     }
+    let ends_letters =
+        name == SHARE_VERSION && present >= DEAD_LETTERS_LEVEL && update.level < DEAD_LETTERS_LEVEL;
+    if ends_letters && let Some(group) = group_with_dead_letters(image) {
+        return Err(FeatureUpdateError::Level(format!(
+            "cannot set {name} to {}: group {group} has a dead letter topic. Run `millstream configs \
+             delete --group {group} errors.deadletterqueue.topic.name` first",
+            update.level
+        )));
+    }
     Ok(())
+}
+
+fn group_with_dead_letters(image: &Image) -> Option<&str> {
+    image.resources(resource_type::GROUP).find(|group| {
+        image
+            .settings(resource_type::GROUP, group)
+            .is_some_and(|it| dead_letter_topic(it).is_some())
+    })
 }
 
 /// Checks a feature level that this node supports against the rest of the cluster. Returns the

@@ -18,6 +18,7 @@ mod move_partitions;
 mod own_settings;
 mod placement;
 mod reachability;
+mod replica_defaults;
 pub mod schemas_topic;
 mod security;
 pub mod setting_authors;
@@ -42,7 +43,7 @@ pub use self::bucket_swap::BucketSwap;
 pub use self::create_partitions::{CreatePartitionsError, NewPartitions};
 pub use self::create_topics::{CreateTopicError, CreatedTopic, METADATA_LOG, NewTopic};
 pub use self::delete_topics::{DeleteTopicError, DeletedTopic, TopicReference};
-pub use self::features::{FeatureUpdate, FeatureUpdateError};
+pub use self::features::{FeatureUpdate, FeatureUpdateError, LEVEL_TOO_LOW};
 pub use self::mirroring::{MirrorChange, MirrorRefusal, drop_repeated_marks, voter_objection};
 pub use self::move_partitions::{MovePartitionError, PartitionMoves};
 pub use self::placement::{Candidate, DirectoryChooser, InvalidAssignment};
@@ -145,6 +146,8 @@ pub enum Command {
         /// records.
         unclean: bool,
     },
+    /// This node has become the active controller of a cluster.
+    StartController,
     /// A log directory of the broker has failed.
     SetOffline {
         log_directory: Uuid,
@@ -178,7 +181,7 @@ pub enum Answer {
     Swapped,
     /// Response to [`Command::ChangeMirrors`].
     MirrorsChanged(Vec<MirrorRefusal>),
-    /// Response to [`Command::StartBroker`].
+    /// Response to [`Command::StartBroker`] and [`Command::StartController`].
     Started,
     /// Response to [`Command::SetOffline`].
     Offline,
@@ -279,6 +282,7 @@ pub fn decide(image: &Image, policy: &Policy<'_>, prng: &mut Prng, command: &Com
             mirroring::decide(image, policy, prng, (*sender, changes))
         }
         Command::StartBroker { broker, unclean } => start::decide(image, broker, *unclean),
+        Command::StartController => replica_defaults::note_origin(image),
         Command::SetOffline { log_directory } => {
             let records = offline(image, policy.broker, *log_directory);
             Decision { records, answer: Answer::Offline }

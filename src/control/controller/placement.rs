@@ -29,16 +29,6 @@ pub(super) fn internal_topics(settings: &BrokerSettings) -> [(&'static str, Opti
     ]
 }
 
-/// The replication factor of a topic that is created without one.
-pub(super) fn default_factor(image: &Image, settings: &BrokerSettings, topic: &str) -> i16 {
-    match internal_topics(settings).into_iter().find(|(name, _)| image.is_member && *name == topic)
-    {
-        Some((_, Some(factor))) => factor,
-        Some((_, None)) => Striping::new(image).brokers().clamp(1, INTERNAL_REPLICAS) as i16,
-        None => settings.topic_creation.replication_factor,
-    }
-}
-
 /// The initial log directory of a new replica in a cluster. A broker with several directories
 /// chooses one itself and reports it later.
 pub(super) fn first_directory(image: &Image, broker: NodeId) -> Uuid {

@@ -85,6 +85,13 @@ mod tests {
         *image = image.apply(&JournalEntry { at, records }).unwrap();
     }
 
+    fn with_dead_letters() -> Image {
+        let mut image = Image::new(Uuid::from_halves(1, 2));
+        let name = crate::metadata::SHARE_VERSION.to_owned();
+        apply(&mut image, vec![MetadataRecord::Feature { name, level: 2 }]);
+        image
+    }
+
     /// Sets or deletes a setting of a group, and returns the group's stored settings.
     fn alter(image: &mut Image, user: &str, name: &str, value: Option<&str>) -> Settings {
         let machine = Machine { memory_bytes: 1 << 30, cores: 2 };
@@ -111,7 +118,7 @@ mod tests {
 
     #[test]
     fn an_author_changes_only_with_its_setting() {
-        let image = &mut Image::new(Uuid::from_halves(1, 2));
+        let image = &mut with_dead_letters();
         let mut named = alter(image, "CN=a b", LETTER_TOPIC, Some("dlq.x"));
         assert_eq!(author(&named, LETTER_TOPIC), Some(client("CN=a b")));
         for value in [None, Some("dlq.x 10.0.0.1 User:root")] {
@@ -128,7 +135,7 @@ mod tests {
     #[test]
     fn no_author_is_stored_beside_kafka_or_an_earlier_release() {
         for (level, count) in [(None, 1), (Some(TIERING_LEVEL), 1), (Some(FORMAT_11_LEVEL), 2)] {
-            let (image, mut broker) = (&mut Image::new(Uuid::from_halves(1, 2)), Broker::default());
+            let (image, mut broker) = (&mut with_dead_letters(), Broker::default());
             broker.features.extend(level.map(|it| (MILLSTREAM_REPLICATION.to_owned(), (0, it))));
             apply(image, vec![MetadataRecord::Joined, MetadataRecord::Broker(broker)]);
             assert_eq!(alter(image, "a", LETTER_TOPIC, Some("dlq.x")).len(), count);

@@ -63,6 +63,8 @@ class Image(dict):
                         if state["eligible_leader_replicas"] or state["last_known_elr"]:
                             state["partition_epoch"] += 1
                         state |= {"eligible_leader_replicas": [], "last_known_elr": []}
+            case "Config" if it.resource_type == 0:
+                pass  # Only Millstream stores facts under the unknown type.
             case "Config":
                 self["setting", it.resource_name, it.resource_type, it.name] = it.value
             case "ClientQuota":

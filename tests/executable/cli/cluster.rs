@@ -9,6 +9,7 @@ use millstream_testing::command::{Load, binary, failure, finish, millstream, sig
 use millstream_testing::folder::Folder;
 use millstream_testing::node::Node;
 use millstream_testing::ports::free_ports;
+use millstream_testing::requests::setting;
 use millstream_testing::waiting::eventually;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -123,7 +124,7 @@ fn watch(nodes: &[Node; 3]) {
 }
 
 fn throttle_and_cancel(node: &Node) {
-    run(node, "topics create big --partitions 1");
+    run(node, "topics create big --partitions 1 -r 1");
     run(node, "topics reassign big --replicas 1 --execute");
     node.produce(&["big"], format!("{:0999}\n", 0).repeat(8000).as_bytes());
     let begin = "topics reassign big --replicas 2 --throttle 1KiB --execute --no-wait";
@@ -184,6 +185,12 @@ fn gate_a_restart(nodes: &mut [Node; 3]) {
     // A broker that is down may keep a replica.
     status(node, |it| it["nodes"][2]["fenced"] == true);
     self_test::the_stopped_third_node_is_not_judged(node);
+    node.produce(&["on-demand"], b"x\n");
+    let described = run(node, "topics describe on-demand --json");
+    let described: Value = serde_json::from_str(&described).unwrap();
+    assert_eq!(described["partitions"][0]["replicas"].as_array().unwrap().len(), 3, "{described}");
+    assert_eq!(setting(node.address, 2, "on-demand", "min.insync.replicas"), ("2".to_owned(), 1));
+    run(node, "topics delete on-demand");
     has(&run(node, "topics reassign pair --replicas 2,3 --execute"), "moved 1 partition");
     run(node, "topics reassign pair --to 1,2,3");
     run(node, "topics reassign pair --replicas 2 --execute");

@@ -139,17 +139,18 @@ fn dead_letters_survive_a_kill_follow_the_rules_and_reach_other_brokers() {
     run(&node, "topics create dlq.a --partitions 1 --set errors.deadletterqueue.group.enable=true");
     run(
         &node,
-        "configs set --group g share.auto.offset.reset=earliest share.delivery.count.limit=2 \
-         errors.deadletterqueue.topic.name=dlq.a errors.deadletterqueue.copy.record.enable=true",
+        "configs set --group g share.auto.offset.reset=earliest share.delivery.count.limit=2",
     );
     // This creates the topic of the group coordinator.
     run(&node, "consume jobs --group other");
     let mut worker = Worker::new(&node);
     worker.join();
-    // Without level 2 this record gets no letter.
     worker.produce_and_settle(&node, 0, REJECT);
-    eventually(|| node.last_words(), |log| log.contains("needs share.version=2"));
+    let named = "configs set --group g errors.deadletterqueue.topic.name=dlq.a \
+                 errors.deadletterqueue.copy.record.enable=true";
+    assert!(node.refuse(&words(named)).contains("needs share.version=2"));
     run(&node, "cluster set-feature share.version=2");
+    run(&node, named);
     survive_a_kill(&mut node, worker);
     follow_the_rules(&node);
     keep_copies_from_other_readers(&mut node);
@@ -178,16 +179,18 @@ fn follow_the_rules(node: &Node) {
     let mut worker = Worker::new(node);
     run(node, "topics create dlq.closed");
     run(node, "topics create unprefixed --set errors.deadletterqueue.group.enable=true");
-    for (dropped, topic) in (1..).zip(["dlq.closed", "unprefixed", "dlq.new"]) {
+    for (offset, topic) in (3..).zip(["dlq.closed", "unprefixed", "dlq.new"]) {
         run(node, &format!("configs set --group g errors.deadletterqueue.topic.name={topic}"));
-        worker.produce_and_settle(node, i64::from(2 + dropped), REJECT);
-        eventually(|| metric(node, "dead_letters_dropped"), |it| *it == f64::from(dropped));
+        let failures = metric(node, "dead_letter_failures");
+        worker.produce_and_settle(node, offset, REJECT);
+        eventually(|| metric(node, "dead_letter_failures"), |it| *it > failures);
     }
     assert_eq!(letters(node, "dlq.closed unprefixed"), "");
     run(node, "configs set --all-brokers errors.deadletterqueue.auto.create.topics.enable=true");
     worker.produce_and_settle(node, 6, REJECT);
-    eventually(|| metric(node, "dead_letters"), |it| *it == 3.0);
-    assert_eq!(letters(node, "dlq.new"), letter(6, REJECTED));
+    eventually(|| metric(node, "dead_letters"), |it| *it == 6.0);
+    assert_eq!(letters(node, "dlq.new"), [3, 4, 5, 6].map(|it| letter(it, REJECTED)).concat());
+    assert_eq!(metric(node, "dead_letters_dropped"), 0.0);
 }
 
 fn keep_copies_from_other_readers(node: &mut Node) {
@@ -217,7 +220,7 @@ fn reach_another_broker(node: &mut Node) {
     run(node, "configs set --group g errors.deadletterqueue.topic.name=dlq.far");
     run(
         node,
-        "topics create dlq.far --partitions 1 --set errors.deadletterqueue.group.enable=true",
+        "topics create dlq.far --partitions 1 -r 1 --set errors.deadletterqueue.group.enable=true",
     );
     let reassign = words("topics reassign dlq.far --to 2 --execute");
     eventually(|| finish(node.command(&reassign), b""), |it| it.status.success());

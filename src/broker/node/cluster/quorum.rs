@@ -5,7 +5,7 @@ use core::time::Duration;
 use super::{ClusterNode, NodeOutput};
 use crate::config::BrokerSettings;
 use crate::consensus::{QuorumEvent, VoterFitness, has_recovery_between};
-use crate::controller::{ActiveController, ProbeResult, Reachability, supported_features};
+use crate::controller::{ActiveController, Command, ProbeResult, Reachability, supported_features};
 use crate::metadata::{
     ControllerNode, Loader, METADATA_VERSION, MILLSTREAM_REPLICATION, check_formatted_records,
     metadata_level,
@@ -86,6 +86,7 @@ impl ClusterNode {
                     ActiveController::new(now, &self.loader, end, bootstrap, settings, prng.fork());
                 active.committed(now, self.loader.applied());
                 active.set_own_incarnation(self.incarnation);
+                active.command(settings, &Command::StartController);
                 self.active = Some(active);
                 self.carry_out_decisions(now);
             }

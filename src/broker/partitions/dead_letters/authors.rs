@@ -22,7 +22,7 @@ impl AuthorCheck<'_> {
             _ => return route,
         };
         match needed.iter().find_map(|it| self.denial(LETTER_TOPIC, *it, topic)) {
-            Some(problem) => LetterRoute::Denied { topic: topic.into(), problem },
+            Some(problem) => LetterRoute::Forbidden { topic: topic.into(), problem },
             None => route,
         }
     }

@@ -48,7 +48,8 @@ pub struct LetterBatch {
     pub header: BatchHeader,
     /// The whole batch, with its header.
     pub bytes: MemoryRange,
-    /// The source offset of the last letter.
+    /// The last source offset that needs no further letter. The batch is empty if all offsets up
+    /// to this one are transaction markers.
     pub through: Offset,
     /// Number of letters that have their record's key and value.
     pub copies: usize,
@@ -64,6 +65,7 @@ impl LetterOrder {
             ranges: &self.ranges,
             next: self.ranges.first()?.first,
             through: None,
+            has_letters: false,
             copies: 0,
         };
         match &self.originals {
@@ -77,7 +79,12 @@ impl LetterOrder {
                     if !batch.checksum_holds() {
                         break;
                     }
-                    composer.add_copies(&batch);
+                    if batch.header().attributes.is_control() {
+                        composer.add_bare_before(batch.header().base_offset);
+                        composer.skip_before(end);
+                    } else if self.topic.copies {
+                        composer.add_copies(&batch);
+                    }
                     composer.add_bare_before(end);
                 }
             }
@@ -97,6 +104,7 @@ struct Composer<'a> {
     /// The offset of the next letter, which lies in the first of `ranges`.
     next: Offset,
     through: Option<Offset>,
+    has_letters: bool,
     copies: usize,
 }
 
@@ -112,11 +120,18 @@ impl Composer<'_> {
         }
     }
 
+    /// Passes offsets that get no letter.
+    fn skip_before(&mut self, end: Offset) {
+        while self.wants_before(end) {
+            self.advance();
+        }
+    }
+
     /// Adds the letters for a batch's records. It holds one record at a time, since a compressed
     /// batch can unpack to any size, and stops at a record that it cannot read.
     fn add_copies(&mut self, batch: &Batch<'_>) -> Option<()> {
         let (header, stored) = (batch.header(), batch.stored_section());
-        let codec = header.attributes.codec().ok().filter(|_| !header.attributes.is_control())?;
+        let codec = header.attributes.codec().ok()?;
         let mut source = Decompressor::new(codec, stored, SECTION_BYTES_MAX).ok()?;
         let bytes_max = UNPACKED_BYTES_MAX.max(stored.len());
         let mut encoded = Vec::new();
@@ -135,7 +150,7 @@ impl Composer<'_> {
 
     /// Adds the next letter, or marks the batch as full.
     fn add(&mut self, original: Option<&Record<'_>>) {
-        let [range, later @ ..] = self.ranges else { return };
+        let [range, ..] = self.ranges else { return };
         let LetterOrder { key, topic, fill_bytes, now, .. } = self.order;
         let (partition, offset) = (key.partition.partition.to_string(), self.next.to_string());
         let deliveries = range.delivery_count.to_string();
@@ -167,12 +182,18 @@ impl Composer<'_> {
             .filter(|it| HEADER_BYTES + size_of_letter(it) <= topic.bytes_max);
         let letter = copy.unwrap_or(bare);
         let total = self.builder.total_bytes() + size_of_letter(&letter);
-        let is_full = self.through.is_some() && total > topic.bytes_max.min(*fill_bytes);
+        let is_full = self.has_letters && total > topic.bytes_max.min(*fill_bytes);
         if is_full || self.builder.append(&letter).is_err() {
             self.ranges = &[];
             return;
         }
         self.copies += usize::from(copy.is_some());
+        self.has_letters = true;
+        self.advance();
+    }
+
+    fn advance(&mut self) {
+        let [range, later @ ..] = self.ranges else { return };
         self.through = Some(self.next);
         if self.next < range.last {
             self.next = self.next.plus(1);

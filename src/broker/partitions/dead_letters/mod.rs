@@ -5,8 +5,8 @@
 //! after [`LetterOutput::Archive`]. A crash in between repeats letters, but loses none.
 //!
 //! An *attempt* writes one batch: it reads the original records, composes the letters in a job, and
-//! appends them. Failed attempts are retried without end. As in Kafka, records are archived without
-//! letters if the settings forbid their topic, since waiting would stop the group.
+//! appends them. Failed attempts are retried without end, also while the settings forbid the topic.
+//! Unlike in Kafka, records are archived without letters only once their group names no topic.
 
 mod authors;
 mod compose;
@@ -21,7 +21,7 @@ use std::sync::Arc;
 pub(crate) use self::authors::AuthorCheck;
 pub use self::compose::{LetterBatch, LetterOrder, Originals};
 pub(crate) use self::readers::ReaderCheck;
-pub use self::topic::{LEVEL_TOO_LOW, LetterRoute, LetterTopic};
+pub use self::topic::{LetterRoute, LetterTopic};
 use super::delivery::DeadRange;
 use super::questions::AskError;
 use crate::controller::NewTopic;
@@ -43,6 +43,8 @@ const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
 /// After this many failed reads, about 20 s, letters are written without their records.
 const READ_FAILURES_MAX: u32 = 12;
+const NO_TOPIC: &str =
+    "the group's errors.deadletterqueue.topic.name, or the records' topic, was deleted";
 const NO_END: Offset = Offset::new(i64::MAX);
 
 /// Names an attempt in outputs, and in the inputs that answer them.
@@ -74,10 +76,8 @@ pub enum LetterOutput {
 pub enum LetterFault {
     /// The batch is too large for the topic.
     TooLarge,
-    /// A retry may succeed.
+    /// A retry may succeed, if need be after an operator has removed the cause.
     Passing(String),
-    /// No retry can succeed.
-    Lasting(String),
 }
 
 /// The ranges of one share partition that wait for their letters.
@@ -185,9 +185,8 @@ impl LetterWriter {
             && let Some((_, key)) = self.waiting.pop_first()
         {
             match route(&key) {
-                LetterRoute::Off => _ = self.archive_queue(&key),
-                LetterRoute::Refused { topic, problem } => self.give_up(key, topic, problem),
-                LetterRoute::Denied { topic, problem } => {
+                LetterRoute::Off => self.give_up(key),
+                LetterRoute::Forbidden { topic, problem } => {
                     let (_, attempt) = self.begin(key, topic);
                     self.fail(now, attempt, problem);
                 }
@@ -204,7 +203,6 @@ impl LetterWriter {
     pub fn created(&mut self, now: Now, id: AttemptId, result: Result<(), LetterFault>) {
         let Some(attempt) = self.resume(id) else { return };
         match result {
-            Err(LetterFault::Lasting(problem)) => self.give_up_attempt(attempt, problem),
             Err(LetterFault::Passing(problem)) => self.fail(now, attempt, problem),
             // The pause gives the new topic time to reach this shard's image.
             Ok(()) | Err(LetterFault::TooLarge) => self.retry(now, attempt),
@@ -260,8 +258,14 @@ impl LetterWriter {
             return self.read_failed(now, attempt, "their batch is damaged");
         };
         let LetterBatch { through, copies, .. } = *batch;
-        if copies > 0 {
-            self.queue(&attempt.key).read_failures = 0;
+        let queue = self.queue(&attempt.key);
+        if !queue.uncopied.as_ref().is_some_and(|it| it.contains(&through)) {
+            queue.read_failures = 0;
+        }
+        if batch.header.record_count == 0 {
+            // These offsets hold only markers.
+            self.archive_through(&attempt.key, &mut attempt.ranges, through);
+            return self.requeue(now.instant, attempt);
         }
         let (letters, bytes) = (batch.header.record_count.unsigned_abs().into(), batch.bytes.len());
         attempt.stage = AttemptStage::Appending { through, letters, copies, bytes };
@@ -299,24 +303,17 @@ impl LetterWriter {
         let (id, mut attempt) = self.begin(key, Arc::clone(&topic.name));
         let (offset, last) =
             (attempt.ranges[0].first, attempt.ranges[attempt.ranges.len() - 1].last);
-        let copies = topic.copies;
         attempt.stage = AttemptStage::Reading { topic, parts: VecDeque::new(), bytes: Vec::new() };
         let queue = self.queue(&attempt.key);
-        let bare_before = if !copies {
-            NO_END
-        } else if let Some(uncopied) = queue.uncopied.as_ref().filter(|it| it.contains(&offset)) {
-            uncopied.end().plus(1)
-        } else {
-            let more = (last.get() - offset.get()).unsigned_abs();
-            let bytes_max = more.saturating_mul(BYTES_PER_OFFSET).min(PIECE_BYTES as u64);
-            let source = attempt.key.partition;
-            return self.wait(
-                id,
-                attempt,
-                LetterOutput::Read { attempt: id, source, offset, bytes_max },
-            );
-        };
-        self.compose(now, id, attempt, Originals::NoneBefore(bare_before));
+        if let Some(uncopied) = queue.uncopied.as_ref().filter(|it| it.contains(&offset)) {
+            let originals = Originals::NoneBefore(uncopied.end().plus(1));
+            return self.compose(now, id, attempt, originals);
+        }
+        // Letters without copies need the read too: only the log shows which offsets are markers.
+        let more = (last.get() - offset.get()).unsigned_abs();
+        let bytes_max = more.saturating_mul(BYTES_PER_OFFSET).min(PIECE_BYTES as u64);
+        let source = attempt.key.partition;
+        self.wait(id, attempt, LetterOutput::Read { attempt: id, source, offset, bytes_max });
     }
 
     /// Keeps an attempt until the host has answered `output`.
@@ -376,7 +373,7 @@ impl LetterWriter {
             let DeadRange { first, last, .. } = attempt.ranges[0];
             queue.uncopied = Some(first..=last);
         }
-        self.fail(now, attempt, format!("the records cannot be copied: {why}"));
+        self.fail(now, attempt, format!("the records cannot be read: {why}"));
     }
 
     fn end_append(
@@ -390,7 +387,6 @@ impl LetterWriter {
         };
         match result {
             Err(LetterFault::Passing(problem)) => return self.fail(now, attempt, problem),
-            Err(LetterFault::Lasting(problem)) => return self.give_up_attempt(attempt, problem),
             Err(LetterFault::TooLarge) if letters > 1 => {
                 let queue = self.queue(&attempt.key);
                 queue.fill_bytes = queue.fill_bytes.min(bytes) / 2;
@@ -400,7 +396,7 @@ impl LetterWriter {
             }
             Err(LetterFault::TooLarge) => {
                 let problem = "even the headers exceed the topic's max.message.bytes".to_owned();
-                return self.give_up_attempt(attempt, problem);
+                return self.fail(now, attempt, problem);
             }
             Ok(()) => {
                 self.queue(&attempt.key).failures = 0;
@@ -423,25 +419,16 @@ impl LetterWriter {
         });
     }
 
-    /// Archives all ranges of a queue that is not waiting. Returns the number of their records.
-    fn archive_queue(&mut self, key: &ShareKey) -> u64 {
-        let ranges = self.queues.remove(key).map(|queue| queue.ranges).unwrap_or_default();
+    /// Archives all ranges of a queue that is not waiting, without letters.
+    fn give_up(&mut self, key: ShareKey) {
+        let ranges = self.queues.remove(&key).map(|queue| queue.ranges).unwrap_or_default();
         let archive = |DeadRange { first, last, .. }| {
             self.outputs.push_back(LetterOutput::Archive { key: key.clone(), first, last });
             (last.get() - first.get()).unsigned_abs() + 1
         };
-        ranges.into_values().map(archive).sum()
-    }
-
-    fn give_up(&mut self, key: ShareKey, topic: Arc<str>, problem: String) {
-        let dropped = self.archive_queue(&key);
-        self.outputs.push_back(LetterOutput::Failed { group: key.group, topic, problem, dropped });
-    }
-
-    fn give_up_attempt(&mut self, attempt: LetterAttempt, problem: String) {
-        let LetterAttempt { key, topic_name, ranges, .. } = attempt;
-        self.queue(&key).ranges.extend(ranges.into_iter().map(|range| (range.first, range)));
-        self.give_up(key, topic_name, problem);
+        let dropped = ranges.into_values().map(archive).sum();
+        let (group, topic, problem) = (key.group, "".into(), NO_TOPIC.to_owned());
+        self.outputs.push_back(LetterOutput::Failed { group, topic, problem, dropped });
     }
 
     fn fail(&mut self, now: Now, attempt: LetterAttempt, problem: String) {

@@ -4,16 +4,13 @@ use std::sync::Arc;
 
 use crate::config::{BrokerSettings, dead_letter_topic};
 use crate::controller::setting_authors::group_settings;
-use crate::controller::{NewTopic, schemas_topic};
+use crate::controller::{LEVEL_TOO_LOW, NewTopic, schemas_topic};
 use crate::coordinator::share::ShareKey;
 use crate::metadata::{DEAD_LETTERS_LEVEL, Image, SHARE_VERSION, resource_type};
 use crate::partitions::Topics;
 use crate::record::Compression;
 use crate::types::{PartitionIndex, TopicPartition};
 
-/// Why a group that names a dead letter topic gets no letters below [`DEAD_LETTERS_LEVEL`].
-pub const LEVEL_TOO_LOW: &str = "errors.deadletterqueue.topic.name needs share.version=2: run \
-                                 `millstream cluster set-feature share.version=2`";
 const CONSENT: &str = "errors.deadletterqueue.group.enable";
 
 /// The partition that receives a share partition's letters, and the form that they take there.
@@ -36,14 +33,9 @@ pub struct LetterTopic {
 pub enum LetterRoute {
     /// The group names no topic, or the records' topic is gone.
     Off,
-    /// The settings forbid the topic that the group names.
-    Refused {
-        topic: Arc<str>,
-        problem: String,
-    },
-    /// The ACLs deny the topic to the client that has named it. The letters wait, so that replacing
-    /// an ACL loses none.
-    Denied {
+    /// The settings or the ACLs forbid the topic that the group names. The letters wait until an
+    /// operator has changed that.
+    Forbidden {
         topic: Arc<str>,
         problem: String,
     },
@@ -59,7 +51,7 @@ impl LetterRoute {
             return Self::Off;
         };
         let Some(name) = dead_letter_topic(overrides) else { return Self::Off };
-        let refused = |problem: String| Self::Refused { topic: name.into(), problem };
+        let refused = |problem: String| Self::Forbidden { topic: name.into(), problem };
         if image.feature_level(SHARE_VERSION) < DEAD_LETTERS_LEVEL {
             return refused(LEVEL_TOO_LOW.to_owned());
         }

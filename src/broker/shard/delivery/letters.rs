@@ -1,14 +1,14 @@
 //! Hosts the writer of dead letters: it carries out the writer's reads, jobs, appends and topic
 //! creations, and reports the finished ranges to their share partitions.
 
-use super::{DeliveryHost, HostedShare};
+use super::DeliveryHost;
 use crate::calls::letters::{self, append_fault};
 use crate::controller::{self, Allowance, Command, NewTopic};
 use crate::io::{DiskQueue, DiskResult};
 use crate::metadata::NO_LEADER;
 use crate::partitions::dead_letters::{
-    AttemptId, AuthorCheck, LEVEL_TOO_LOW, LetterBatch, LetterFault, LetterOutput, LetterRoute,
-    LetterWriter, ReaderCheck,
+    AttemptId, AuthorCheck, LetterBatch, LetterFault, LetterOutput, LetterRoute, LetterWriter,
+    ReaderCheck,
 };
 use crate::partitions::{Answer, Ask, Job, Prepared, ShardView};
 use crate::peers::Lane;
@@ -55,14 +55,6 @@ fn attempt_of(key: u64) -> AttemptId {
 }
 
 impl DeliveryHost<'_> {
-    /// Warns if the group names a dead letter topic, but `share.version` rules letters out.
-    pub(super) fn warn_of_ignored_letters(&mut self, share: &HostedShare) {
-        if share.settings.has_dead_letter_topic && !self.rules(&share.settings).has_dead_letters {
-            let (group, problem) = (share.key.group.to_string(), LEVEL_TOO_LOW.to_owned());
-            self.effects.log(Event::DeadLetterSettingIgnored { group, problem });
-        }
-    }
-
     pub(super) fn tick_letters(&mut self) {
         let ShardView { image, topics, settings, .. } = self.view;
         let DeadLetters { writer, readers, .. } = &mut self.delivery.letters;
@@ -101,9 +93,6 @@ impl DeliveryHost<'_> {
             let problem = format!("the topic cannot be created: {error}");
             match create_topic_error_code(&error) {
                 ErrorCode::TopicAlreadyExists => Ok(()),
-                ErrorCode::InvalidTopicException
-                | ErrorCode::InvalidRequest
-                | ErrorCode::PolicyViolation => Err(LetterFault::Lasting(problem)),
                 _ => Err(LetterFault::Passing(problem)),
             }
         });

@@ -100,7 +100,6 @@ impl DeliveryHost<'_> {
             due: None,
             redelivered: 0,
         };
-        self.warn_of_ignored_letters(&share);
         self.ask_coordinator(&share, ShareCall::Read { leader_epoch });
         self.delivery.insert(share);
         id

@@ -25,9 +25,7 @@ use super::{Effects, Message};
 use crate::config::ShareGroupSettings;
 use crate::controller::setting_authors::group_settings;
 use crate::coordinator::share::{ShareFailure, ShareKey};
-use crate::metadata::{
-    DEAD_LETTERS_LEVEL, Image, SHARE_GROUPS_LEVEL, SHARE_VERSION, resource_type,
-};
+use crate::metadata::{Image, SHARE_GROUPS_LEVEL, SHARE_VERSION, resource_type};
 use crate::metrics::Metrics;
 use crate::partitions::delivery::{
     DeliveryAnswer, DeliveryQuestion, DeliveryRequest, DeliveryRules, SessionOwner, SharePartition,
@@ -313,7 +311,6 @@ impl DeliveryHost<'_> {
                 if is_configured {
                     share.settings = host.settings_of(&share.key.group);
                 }
-                host.warn_of_ignored_letters(share);
                 let rules = host.rules(&share.settings);
                 if let Some(machine) = share.machine() {
                     machine.rules = rules;
@@ -346,8 +343,7 @@ impl DeliveryHost<'_> {
             deliveries_max: i16::try_from(settings.deliveries_max).unwrap_or(i16::MAX),
             locks_max: settings.record_locks_max.into(),
             is_renewable: settings.renewable,
-            has_dead_letters: settings.has_dead_letter_topic
-                && self.view.image.feature_level(SHARE_VERSION) >= DEAD_LETTERS_LEVEL,
+            has_dead_letters: settings.has_dead_letter_topic,
         }
     }
 

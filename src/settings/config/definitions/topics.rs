@@ -17,7 +17,8 @@ pub(super) static ROWS: &[Definition] = &[
     row("num.partitions", Int, Some("1"), from(1), ReadOnly, Effective,
         "The default number of partitions of a new topic."),
     row("default.replication.factor", Int, Some("1"), Any, ReadOnly, Effective,
-        "The default replication factor of a new topic."),
+        "The replication factor of a new topic; if unset, one replica for each broker up to three, \
+         unless the cluster came from Kafka."),
     row("min.insync.replicas", Int, Some("1"), from(1), ClusterWide, Effective,
         "The minimum number of in-sync replicas that must have a record before a write with \
          acks=all succeeds."),

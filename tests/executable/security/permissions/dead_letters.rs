@@ -74,6 +74,7 @@ fn letters_wait_while_the_client_that_named_their_topic_may_not_write() {
 fn naming_a_dead_letter_topic_needs_write_on_it() {
     let cluster = SecuredCluster::start(Layout::Forwarding, &["app"], None);
     let [mut admin, mut app] = [ADMIN, "app"].map(|name| User::log_in(cluster.address, name));
+    assert!(run(&cluster, ADMIN, "cluster set-feature share.version=2", "").status.success());
     let topics = ["dlq.own", "dlq.pay"]
         .map(|name| json!({ "name": name, "num_partitions": 1, "replication_factor": 1 }));
     admin.call(ApiKey::CreateTopics, 7, &json!({ "topics": topics }));

@@ -149,7 +149,10 @@ fn no_client_makes_a_copy_writable_without_its_resets() {
     bench.refuses("t", "mirror.state=copying", "is switched");
     bench.alter("t", "mirror.name").unwrap();
     bench.alter("t", "mirror.name=m mirror.state=switched").unwrap();
-    assert_eq!(Vec::from_iter(bench.named("t").settings.keys()), ["cleanup.policy"]);
+    assert_eq!(
+        Vec::from_iter(bench.named("t").settings.keys()),
+        ["cleanup.policy", "min.insync.replicas"]
+    );
     bench.refuses("t", "mirror.name=m mirror.state=copying", "never adopts");
     assert!(bench.request(1, vec![creation("t", 1, None)]).contains("never adopts"));
     bench.refuses("t", "mirror.name=n mirror.state=draining", "no mirror n");

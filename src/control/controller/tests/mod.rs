@@ -1,5 +1,7 @@
 //! Runs sequences of client commands against a cluster of one broker.
 
+mod defaults;
+
 use super::*;
 use crate::config::{self, Endpoint, Machine, Operation, Sources};
 use crate::metadata::{
@@ -53,7 +55,10 @@ impl Cluster {
         };
         let Decision { records, answer } = decide(&self.image, &policy, &mut self.prng, command);
         let count = records.len();
-        if count > 0 {
+        if self.image.is_member {
+            // The records of a cluster go to the metadata log, and have fields that a journal lacks.
+            self.apply(records);
+        } else if count > 0 {
             let at = LogIndex { term: 1, index: self.image.at.index + 1 };
             let entry = JournalEntry { at, records };
             let bytes = entry.encode();
