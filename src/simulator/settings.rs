@@ -141,5 +141,10 @@ pub(super) fn resolve(overrides: &[&str], segment_bytes: u64) -> BrokerSettings 
     // Start near the highest producer epoch, so that most transactional ids run out of epochs
     // during a run and need a new producer id.
     settings.transactions.first_producer_epoch = i16::MAX - 8;
+    if let Some(cluster) = &mut settings.cluster {
+        // These waits take much of a run, in which no client or fault depends on them.
+        cluster.farewell = core::time::Duration::ZERO;
+        cluster.founding_wait = core::time::Duration::ZERO;
+    }
     settings
 }

@@ -381,6 +381,13 @@ impl Membership {
         self.stalled_shards += if is_stalled { 1 } else { -1 };
     }
 
+    /// Records that a shard has taken offsets in a transaction, as a group's coordinator.
+    pub fn coordinator_used(&mut self, now: Now, node: &NodeParts<'_>) {
+        if let Some(settings) = &node.view.settings.cluster {
+            self.lifecycle.coordinator_used(now.instant, settings.farewell);
+        }
+    }
+
     pub fn answered(&mut self, now: Now, node: &NodeParts<'_>, result: CallResult<'_>) {
         let notice = self.lifecycle.answered(now.instant, result, node.loader.image());
         self.outputs.extend(notice.map(|notice| match notice {

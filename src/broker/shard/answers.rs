@@ -417,6 +417,9 @@ impl Shard {
             Message::DiskStalled(is_stalled) => {
                 self.with_membership(now, |it, _| it.count_stalled_shard(is_stalled))
             }
+            Message::CoordinatorUsed => {
+                self.with_membership(now, |it, parts| it.coordinator_used(now, parts))
+            }
             Message::Disks(news) => self.disk_host().take_news(now, *news),
             Message::DirectoryFull { id, is_full } => self.disk_host().count_full(id, is_full),
             Message::Delivered(note) => {

@@ -101,6 +101,8 @@ pub enum Message {
     Balance(Box<BalanceMessage>),
     /// The sender's disk has stalled (true) or recovered (false).
     DiskStalled(bool),
+    /// To the first shard, at most once a second: the sender has taken offsets in a transaction.
+    CoordinatorUsed,
     Disks(Box<DiskNews>),
     /// A log directory has started or stopped rejecting appends for lack of space. The first shard
     /// collects these reports, and sends the result to the others.

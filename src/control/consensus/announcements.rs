@@ -4,6 +4,7 @@
 use core::cmp::Reverse;
 
 use super::calls::{CallPurpose, SentCall, decoded};
+use super::founding::callers::{CallKind, ClusterCall};
 use super::layout::METADATA_TOPIC;
 use super::requests::{QuorumRequest, election_response, metadata_partition, only};
 use super::voters::{ReplicaKey, address, owned_endpoints, wire_endpoints};
@@ -134,6 +135,12 @@ impl Quorum {
     }
 
     pub(super) fn serve_begin(&mut self, to: QuorumRequest, request: &BeginQuorumEpochRequest<'_>) {
+        let address = self.own.address_among(&owned_endpoints!(request.leader_endpoints));
+        if let Some(partition) = metadata_partition!(request) {
+            let voter = ReplicaKey::new(request.voter_id, partition.voter_directory_id);
+            let (sender, kind) = (partition.leader_id, CallKind::Leader(voter, address.clone()));
+            self.called(&ClusterCall { cluster_id: request.cluster_id, sender, kind });
+        }
         let result = self.admit(request.cluster_id).and_then(|()| {
             let partition = metadata_partition!(request).ok_or(ErrorCode::InvalidRequest)?;
             if !self.is_addressed(ReplicaKey::new(request.voter_id, partition.voter_directory_id)) {
@@ -142,7 +149,6 @@ impl Quorum {
             let (epoch, leader) = (partition.leader_epoch, partition.leader_id);
             let error = self.accept_leader(epoch, NodeId::new(leader));
             if !error.is_error() {
-                let address = self.own.address_among(&owned_endpoints!(request.leader_endpoints));
                 self.observe(epoch, leader, address);
             }
             Ok(error)

@@ -7,6 +7,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use super::calls::{CallPurpose, SentCall, decoded};
+use super::founding::callers::{CallKind, ClusterCall};
 use super::layout::{ElectionState, METADATA_TOPIC};
 use super::log::LogPoint;
 use super::requests::{QuorumRequest, election_response, metadata_partition, only};
@@ -274,6 +275,12 @@ impl Quorum {
     election_response!(respond_to_vote, vote::VoteResponse, vote_granted);
 
     pub(super) fn serve_vote(&mut self, to: QuorumRequest, request: &VoteRequest<'_>) {
+        // A probe has epoch 0, and so has a voter that has never had a leader.
+        if let Some(asked) = metadata_partition!(request).filter(|it| it.replica_epoch > 0) {
+            let voter = ReplicaKey::new(request.voter_id, asked.voter_directory_id);
+            let (sender, kind) = (asked.replica_id, CallKind::Candidate(voter));
+            self.called(&ClusterCall { cluster_id: request.cluster_id, sender, kind });
+        }
         let partition = (self.admit(request.cluster_id))
             .and(metadata_partition!(request).ok_or(ErrorCode::InvalidRequest));
         match partition.map(|partition| self.judge_candidate(request.voter_id, &partition)) {

@@ -3,6 +3,7 @@
 use core::time::Duration;
 
 use super::Quorum;
+use super::founding::callers::{CallKind, ClusterCall};
 use super::layout::{METADATA_TOPIC, METADATA_TOPIC_ID, is_metadata_partition};
 use super::log::LogPoint;
 use super::requests::{QuorumRequest, only};
@@ -47,6 +48,14 @@ impl Quorum {
                 && partition.fetch_offset >= 0
                 && epochs.contains(&partition.last_fetched_epoch)
         });
+        let node = request.replica_id.max(request.replica_state.replica_id);
+        if partition.as_ref().is_some_and(|it| it.fetch_offset > 0) {
+            self.called(&ClusterCall {
+                cluster_id: request.cluster_id,
+                sender: node,
+                kind: CallKind::Fetch,
+            });
+        }
         let admitted = self.admit(request.cluster_id);
         let partition = match admitted.and(partition.ok_or(ErrorCode::InvalidRequest)) {
             Ok(partition) => partition,
@@ -71,7 +80,6 @@ impl Quorum {
         if self.check_leads(fetch.epoch).is_err() {
             return self.answer_fetch(&fetch);
         }
-        let node = request.replica_id.max(request.replica_state.replica_id);
         let key = ReplicaKey::new(node, partition.replica_directory_id);
         let is_matching = self.judge_fetch(fetch.from) == FetchVerdict::Matching;
         self.heard_from(key, is_matching.then_some(fetch.from.end), partition.high_watermark);

@@ -433,6 +433,11 @@ impl Quorum {
     }
 
     fn run(&mut self) {
+        if let Some(reason) =
+            self.founding.callers.stop_reason.take_if(|_| self.storage.is_settled())
+        {
+            return self.fail(reason);
+        }
         self.update_high_watermark();
         self.commits.deliver(&self.log, &mut self.storage, &mut self.clock, &mut self.events);
         self.keep_standing();

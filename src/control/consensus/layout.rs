@@ -24,6 +24,8 @@ pub(super) const RESERVE_FILE: &str = "reserve";
 pub(super) const REPAIR_FILE: &str = "needs-repair";
 /// Marker file that exists once this node has been a voter.
 pub(super) const VOTER_FILE: &str = "was-voter";
+/// Marker file that exists once another quorum has called this node, the only voter of its own.
+pub(super) const EXPECTED_FILE: &str = "expected-by-another-quorum";
 /// Empty file that keeps Kafka from opening the metadata log. Kafka reads an offset from the name of
 /// each producer snapshot before it loads a segment, and exits with this name in its message.
 pub const KAFKA_BARRIER_FILE: &str = "run-millstream-migrate-export-before-kafka.snapshot";

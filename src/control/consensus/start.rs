@@ -5,6 +5,7 @@ use super::calls::CallPurpose;
 use super::commits::SnapshotFile;
 use super::describe::CONTROLLER_ENDPOINTS;
 use super::founding::FoundingStep;
+use super::founding::callers::{self, ClusterCall};
 use super::layout::{self, ElectionState};
 use super::log::LogPoint;
 use super::recovery::QuorumRecovery;
@@ -15,7 +16,7 @@ use crate::io::DiskResult;
 use crate::planted::{Bug, planted};
 use crate::protocol::Call;
 use crate::protocol::messages::describe_cluster::DescribeClusterRequest;
-use crate::types::{ClusterId, Now, Uuid};
+use crate::types::{ClusterId, Now, Offset, Uuid};
 
 impl Quorum {
     pub(super) fn continue_loading(&mut self, result: DiskResult) {
@@ -64,6 +65,9 @@ impl Quorum {
         }
         if !self.own.settings.is_controller {
             return generations::objection_to_recovery(&self.own, &found.log);
+        }
+        if found.has(layout::EXPECTED_FILE) {
+            return Some(callers::was_expected(&self.own));
         }
         if found.has(layout::ELECTION_FILE) && found.election.is_none() {
             return Some(format!(
@@ -160,6 +164,17 @@ impl Quorum {
             DescribeClusterRequest { endpoint_type: CONTROLLER_ENDPOINTS, ..Default::default() };
         for address in self.founding.configured_addresses(&self.own) {
             self.call(CallPurpose::Introduction, address, |_| Call::new(1..=2, &request));
+        }
+    }
+
+    /// Passes on a request that shows an existing cluster, whichever that is.
+    pub(super) fn called(&mut self, call: &ClusterCall<'_>) {
+        if matches!(self.phase, QuorumPhase::Discovering(_)) {
+            self.founding.callers.called_while_empty(&self.own, call);
+        } else if self.leadership().is_some() && self.voters().is_only(self.own.key) {
+            let is_recovered = generations::has_recovery_between(Offset::ZERO, self.log_end());
+            let action = self.founding.callers.called_while_alone(&self.own, is_recovered, call);
+            self.carry_out(action);
         }
     }
 

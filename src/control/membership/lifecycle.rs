@@ -3,6 +3,7 @@
 
 use core::time::Duration;
 
+use super::farewell::Farewell;
 use super::refusal::{DENIAL_REMEDY, MARGIN, RegistrationRefusal};
 use super::requests;
 use crate::metadata::{Broker, ControllerNode, Image, METADATA_VERSION, metadata_level};
@@ -23,6 +24,8 @@ const RETRY_MAX: Duration = Duration::from_millis(160);
 const FIRST_CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval at which a stopping broker asks the controller whether it may exit.
 const SHUTDOWN_POLL: Duration = Duration::from_millis(20);
+/// The same while it only waits for its clients.
+const FAREWELL_POLL: Duration = Duration::from_millis(200);
 /// How long a stopping broker waits without any controller response before it abandons the
 /// controlled shutdown.
 const SHUTDOWN_SILENCE_MAX: Duration = Duration::from_secs(3);
@@ -101,6 +104,9 @@ pub struct Lifecycle {
     catch_up: CatchUp,
     last_heartbeat: Instant,
     stopping_since: Option<Instant>,
+    farewell: Farewell,
+    /// Whether the last heartbeat has asked for the shutdown.
+    has_asked_to_stop: bool,
     may_stop: bool,
 }
 
@@ -227,16 +233,21 @@ impl Lifecycle {
         if now < self.heartbeat_at && news == self.reported {
             return None;
         }
-        let is_stopping = self.stopping_since.is_some();
-        self.heartbeat_at =
-            now.after(if is_stopping { SHUTDOWN_POLL } else { self.heartbeat_interval });
+        let (wants_to_stop, pause) = match self.stopping_since {
+            None => (false, self.heartbeat_interval),
+            Some(stop) if self.farewell.holds(now, stop, registered.id, facts.cluster) => {
+                (false, FAREWELL_POLL.min(self.heartbeat_interval))
+            }
+            Some(_) => (true, SHUTDOWN_POLL),
+        };
+        (self.has_asked_to_stop, self.heartbeat_at) = (wants_to_stop, now.after(pause));
         self.reported = news;
         let request = BrokerHeartbeatRequest {
             broker_id: registered.id.get(),
             broker_epoch: epoch.get(),
             current_metadata_offset: facts.applied.get() - 1,
             want_fence: known.is_none() || self.reported.gives_way,
-            want_shut_down: is_stopping,
+            want_shut_down: wants_to_stop,
             offline_log_dirs: Array::new(&self.reported.offline),
             cordoned_log_dirs: known.map(|_| Array::new(&self.reported.cordoned)),
         };
@@ -313,6 +324,9 @@ impl Lifecycle {
                 if response.error_code == 0 {
                     self.last_heartbeat = sent;
                     self.may_stop = response.should_shut_down && self.stopping_since.is_some();
+                    if self.has_asked_to_stop {
+                        self.farewell.handover_confirmed();
+                    }
                     if response.is_fenced {
                         self.session_until = self.session_until.min(now);
                     } else {
@@ -367,6 +381,12 @@ impl Lifecycle {
         due.filter(|_| self.pending.is_none() && !self.may_stop)
     }
 
+    /// Notes that this broker has taken offsets in a transaction. If it stops soon, it stays for
+    /// `farewell` after its handover.
+    pub fn coordinator_used(&mut self, now: Instant, farewell: Duration) {
+        self.farewell.coordinator_used(now, farewell);
+    }
+
     /// Asks the controller to move this broker's leaderships away.
     pub fn begin_shutdown(&mut self, now: Instant) {
         self.stopping_since = Some(now);
@@ -380,7 +400,7 @@ impl Lifecycle {
         Some(if self.may_stop {
             begun
         } else {
-            silent.min(begun.after(self.session_timeout + MARGIN))
+            silent.min(begun.after(self.session_timeout + MARGIN + self.farewell.delay()))
         })
     }
 }

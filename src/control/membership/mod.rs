@@ -3,6 +3,7 @@
 
 mod enforcement;
 mod entries;
+mod farewell;
 mod forgotten;
 mod history;
 mod lifecycle;

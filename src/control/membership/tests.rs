@@ -330,3 +330,40 @@ fn a_member_learns_the_producer_id_that_passes_the_fence_of_a_restore() {
         assert_eq!(local.next_producer_id.get(), known);
     }
 }
+
+/// Stops the broker at second 100, under a controller that moves its leaderships away at the first
+/// request, and lets it exit at the next. Returns the second in which it may exit.
+fn exit_second(used_at: Option<u64>, leader: i32, other: &Broker) -> u64 {
+    let it = &mut lifecycle();
+    let cluster =
+        &with(&cluster(TOPIC, &[leader], &[leader]), vec![MetadataRecord::Broker(other.clone())]);
+    next_call(it, 0, 0).unwrap();
+    answer(it, 0, &BrokerRegistrationResponse::default());
+    used_at.into_iter().for_each(|at| it.coordinator_used(second(at), Duration::from_secs(5)));
+    it.begin_shutdown(second(100));
+    let (mut leads, applied) = (leader == OWN.get(), Offset::new(41));
+    let facts =
+        NodeFacts { cluster, local: None, applied, is_stalled: false, is_cordoned: &|_| false };
+    let exit = (100..120).find(|seconds| {
+        assert!(it.shutdown_deadline() > Some(second(*seconds)));
+        let call = it.next_call(second(*seconds), &facts).unwrap();
+        let request = BrokerHeartbeatRequest::decode(call.newest().1, call.newest().0).unwrap();
+        let should_shut_down = request.want_shut_down && !core::mem::take(&mut leads);
+        answer(it, *seconds, &BrokerHeartbeatResponse { should_shut_down, ..Default::default() });
+        assert!(!leads, "the handover does not wait");
+        should_shut_down
+    });
+    exit.unwrap()
+}
+
+#[test]
+fn a_stopping_coordinator_stays_only_while_its_clients_can_gain() {
+    let active = Broker { id: NodeId::new(2), ..Broker::default() };
+    assert_eq!(exit_second(Some(97), 1, &active), 106);
+    assert_eq!(exit_second(Some(97), 2, &active), 105, "it has just lost its leaderships");
+    assert_eq!(exit_second(None, 1, &active), 101);
+    assert_eq!(exit_second(Some(50), 1, &active), 101, "its clients have long gone");
+    let stopping = Broker { is_shutting_down: true, ..active.clone() };
+    assert_eq!(exit_second(Some(97), 1, &stopping), 101);
+    assert_eq!(exit_second(Some(97), 1, &Broker { is_fenced: true, ..active }), 101);
+}

@@ -9,6 +9,7 @@ mod copy_lag;
 mod dead_letters;
 mod directories;
 mod disconnected;
+mod farewell;
 mod groups;
 mod interface;
 mod lanes;

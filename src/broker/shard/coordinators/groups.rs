@@ -1,17 +1,21 @@
 //! Creates group coordinators and executes their effects.
 
+use core::time::Duration;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::{CoordinatorHost, Wait};
 use crate::controller::setting_authors::group_settings;
-use crate::coordinator::group::{Effect, Groups, Settings, SettingsOfGroups};
+use crate::coordinator::group::{Effect, Groups, Request, Settings, SettingsOfGroups};
 use crate::metadata::resource_type;
 use crate::partitions::{Answer, ShardView, offsets_batch_options};
 use crate::prng::Prng;
 use crate::record::{BatchOptions, Codec, Compression};
+use crate::shard::Message;
 use crate::store::Marker;
-use crate::types::{CollectTree as _, Now, TopicPartition};
+use crate::types::{CollectTree as _, Now, ShardId, TopicPartition};
+
+const USE_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) fn new_guest(view: &ShardView, prng: &mut Prng) -> Box<Groups> {
     let image = Arc::clone(&view.image);
@@ -37,6 +41,18 @@ pub(super) fn settings(view: &ShardView) -> Settings {
 }
 
 impl CoordinatorHost<'_> {
+    /// Tells the first shard of offsets in a transaction, since a stopping node waits for the
+    /// clients that send them.
+    pub(super) fn report_use(&mut self, now: Now, request: &Request) {
+        if matches!(request, Request::CommitInTransaction(..))
+            && self.coordinators.use_report_at <= now.instant
+            && self.view.settings.cluster.as_ref().is_some_and(|it| !it.farewell.is_zero())
+        {
+            self.coordinators.use_report_at = now.instant.after(USE_REPORT_INTERVAL);
+            self.effects.send(ShardId::FIRST, Message::CoordinatorUsed);
+        }
+    }
+
     /// Executes a group coordinator's effects, up to and including the first response. The
     /// remaining effects are queued as a `Step` and run after that response is delivered.
     pub(super) fn carry_out_for_groups(

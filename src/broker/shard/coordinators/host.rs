@@ -147,6 +147,7 @@ impl CoordinatorHost<'_> {
         let CoordinatorQuestion { id, request, reply } = question;
         match (request, self.coordinators.kind(id)) {
             (CoordinatorRequest::Groups(request), Some(CoordinatorKind::Groups)) => {
+                self.report_use(now, &request);
                 let reply = self.coordinators.register(reply);
                 self.with_machine(id, |it: &mut Groups, out| it.handle(now, *request, reply, out));
             }

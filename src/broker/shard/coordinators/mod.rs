@@ -102,6 +102,8 @@ pub(super) struct Coordinators {
     lack_producer_ids: Vec<(TopicPartition, Arc<str>)>,
     /// The last key allocated for `asked` or `waits`.
     next: u64,
+    /// When the first shard may next be told that offsets were taken in a transaction.
+    use_report_at: Instant,
     pub(super) remote: RemoteCalls,
     share_routing: ShareRouting,
     /// A stack of the work that `CoordinatorHost` has left. Empty when `Shard::handle` returns.

@@ -3,12 +3,14 @@
 //!
 //! A node founds a cluster only if it is among the configured controllers, all the others report an
 //! empty directory, and none of them has a lower node id. A majority is not enough: a majority with
-//! wiped disks could found a second cluster.
+//! wiped disks could found a second cluster. A node that has no other to ask listens first.
 
+pub(super) mod callers;
 mod names;
 
 use std::collections::BTreeMap;
 
+use self::callers::CallerWatch;
 use self::names::ServerNames;
 use super::InheritedImage;
 use super::QuorumAction::{self, Fail, Warn};
@@ -116,6 +118,7 @@ pub(super) struct FoundingState {
     is_forbidden: bool,
     answers: BTreeMap<Address, Introduction>,
     names: ServerNames,
+    pub(super) callers: CallerWatch,
     /// Set once a controller of this node's cluster has responded since startup.
     has_met_cluster: bool,
 }
@@ -224,7 +227,7 @@ impl FoundingState {
     }
 
     /// Decides from the responses so far how a node without a metadata log continues.
-    pub(super) fn decide(&self, own: &LocalReplica, clock: &mut QuorumClock) -> FoundingStep {
+    pub(super) fn decide(&mut self, own: &LocalReplica, clock: &mut QuorumClock) -> FoundingStep {
         let peers = self.awaited_addresses(own);
         let answers: Vec<_> = peers.iter().map(|at| self.answers.get(at)).collect();
         let existing = answers.iter().find_map(|answer| match answer {
@@ -261,7 +264,12 @@ impl FoundingState {
                 other => other.is_some() && planted(Bug::QuorumFoundsWithoutAll),
             };
             if answers.iter().all(gives_way) {
-                return self.found_when_sure(own, clock);
+                let itself = Introduction::Empty(own.key);
+                let is_alone = answers.iter().all(|answer| *answer == Some(&itself));
+                return match self.found_when_sure(own, clock) {
+                    FoundingStep::Found if is_alone => self.callers.found_alone(own, clock),
+                    step => step,
+                };
             }
         }
         let warnings = clock.is_report_due().then(|| self.explain_wait(own, &peers));

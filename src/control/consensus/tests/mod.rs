@@ -2,6 +2,7 @@
 //! other random histories.
 
 mod checks;
+mod emptied;
 mod faults;
 mod files;
 mod machines;

@@ -57,6 +57,8 @@ pub(super) fn settings() -> ClusterSettings {
         heartbeat_interval: ms(2000),
         session_timeout: ms(9000),
         controlled_shutdown: true,
+        farewell: Duration::ZERO,
+        founding_wait: Duration::ZERO,
         leader_rebalance: None,
     }
 }

@@ -17,6 +17,10 @@ const HEARTBEAT: &str = "broker.heartbeat.interval.ms";
 const SESSION: &str = "broker.session.timeout.ms";
 /// Ten years: used as the interval of a disabled timer, so that the timer never fires.
 const NEVER: Duration = Duration::from_secs(10 * 365 * 86_400);
+/// Outlasts the 3 s between two commits of a job, and the retries that the handover causes it.
+const FAREWELL: Duration = Duration::from_secs(5);
+/// The wait before a node founds a cluster alone, in election timeouts.
+const FOUNDING_TIMEOUTS: u32 = 3;
 const SHARED_LISTENER: &str = "clients share the inter-broker listener, so any client can pose as \
     a broker: add a listener that only nodes reach, and name it in inter.broker.listener.name";
 /// Suffix of the warning for a single node whose cluster settings are invalid.
@@ -67,6 +71,11 @@ pub struct ClusterSettings {
     pub heartbeat_interval: Duration,
     pub session_timeout: Duration,
     pub controlled_shutdown: bool,
+    /// How long a stopping broker stays after its handover, for the transactional clients that have
+    /// used it as a group coordinator. No setting changes it.
+    pub farewell: Duration,
+    /// How long an empty node listens for an existing cluster before it founds one alone.
+    pub founding_wait: Duration,
     /// Interval of preferred leader elections; `None` disables them.
     pub leader_rebalance: Option<Duration>,
 }
@@ -158,6 +167,7 @@ fn member(
     let rebalance = Duration::from_secs(reader.whole("leader.imbalance.check.interval.seconds")?);
     let rebalances = reader.boolean("auto.leader.rebalance.enable")?;
     let interval = |name: &str| reader.millis(name).map(|interval| or_never(interval).min(NEVER));
+    let election_timeout = positive(reader, "controller.quorum.election.timeout.ms")?;
     let settings = ClusterSettings {
         is_broker: has_role(reader, "broker")?,
         is_controller: has_role(reader, "controller")?,
@@ -171,7 +181,7 @@ fn member(
         cluster_id: None,
         metadata_log_home: None,
         auto_join: reader.boolean("controller.quorum.auto.join.enable")?,
-        election_timeout: positive(reader, "controller.quorum.election.timeout.ms")?,
+        election_timeout,
         election_backoff_max: reader.millis("controller.quorum.election.backoff.max.ms")?,
         fetch_timeout: positive(reader, "controller.quorum.fetch.timeout.ms")?,
         request_timeout: positive(reader, "controller.quorum.request.timeout.ms")?,
@@ -184,6 +194,8 @@ fn member(
         heartbeat_interval: heartbeat_interval(reader)?,
         session_timeout: positive(reader, SESSION)?,
         controlled_shutdown: reader.boolean("controlled.shutdown.enable")?,
+        farewell: FAREWELL,
+        founding_wait: election_timeout * FOUNDING_TIMEOUTS,
         leader_rebalance: rebalances.then_some(rebalance.min(NEVER)),
     };
     check_roles(reader, node, &settings)?;

@@ -160,9 +160,9 @@ fn a_name_that_leads_to_the_wrong_controller_makes_no_second_founder() {
 
 #[test]
 fn a_single_node_that_names_only_itself_founds() {
-    assert_eq!(NewControllers::new(1, "own:9093", |_, _| "").run(1), [1]);
-    assert_eq!(NewControllers::new(1, "localhost:9093", |_, _| "::1 10.0.0.1").run(1), [1]);
-    assert_eq!(NewControllers::new(1, "alias:9093", |_, _| "fd00::1 10.0.0.1").run(7), [1]);
+    assert_eq!(NewControllers::new(1, "own:9093", |_, _| "").run(4), [1]);
+    assert_eq!(NewControllers::new(1, "localhost:9093", |_, _| "::1 10.0.0.1").run(4), [1]);
+    assert_eq!(NewControllers::new(1, "alias:9093", |_, _| "fd00::1 10.0.0.1").run(10), [1]);
 }
 
 #[test]
