@@ -13,7 +13,7 @@ use super::names::GroupsArg;
 use super::output::{Progress, print, print_json, print_rows};
 use super::question::Consent;
 use super::{Bootstrap, CliError, ReportArgs};
-use crate::client::groups::{NamedPartition, delete, list};
+use crate::client::groups::{NamedPartition, delete, list, list_available};
 use crate::client::{ClientError, Cluster, visibility};
 use crate::insight::positions;
 use crate::protocol::ErrorCode;
@@ -231,13 +231,17 @@ fn without_unknown_figures(mut rows: Vec<Vec<(String, Json)>>) -> Vec<Json> {
     rows.into_iter().map(Json::Object).collect()
 }
 
-/// Lists all groups, with their lag if `leaders` is given.
+/// Lists all groups, with their lag if `leaders` is given. If only some can be listed, prints those
+/// and then fails.
 fn show_all(
     cluster: &mut Cluster,
     mut leaders: Option<Leaders<'_>>,
     json: bool,
 ) -> Result<(), CliError> {
-    let groups = list(cluster)?;
+    let (groups, gap) = match list_available(cluster) {
+        (groups, Some(error)) if groups.is_empty() => return Err(error.into()),
+        listed => listed,
+    };
     let mut progress = Progress::new();
     let (mut rows, mut warnings) = (Vec::new(), Vec::new());
     for (at, group) in groups.iter().enumerate() {
@@ -263,7 +267,11 @@ fn show_all(
     drop(progress);
     print_rows(rows, json, "there are no groups yet: consumers create them by joining")?;
     warnings.iter().for_each(|warning| eprintln!("millstream: {warning}"));
-    Ok(())
+    let Some(error) = gap else { return Ok(()) };
+    eprintln!(
+        "millstream: groups may be missing from this list: `millstream cluster doctor` finds offline disks"
+    );
+    Err(error.into())
 }
 
 fn member_row(member: &crate::client::groups::Member) -> Vec<(String, Json)> {

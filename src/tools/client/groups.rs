@@ -97,15 +97,24 @@ pub struct Member {
 ///
 /// # Errors
 ///
-/// Fails if a broker does not respond.
+/// Fails if a broker does not respond, or cannot list all of its groups.
 pub fn list(cluster: &mut Cluster) -> Result<Vec<ListedGroup>, ClientError> {
-    let mut groups = cluster.through_failover(|cluster| {
-        let mut groups = Vec::new();
+    let (groups, gap) = list_available(cluster);
+    gap.map_or(Ok(groups), Err)
+}
+
+/// Lists the groups that the brokers can name, with the error if others may be missing. A broker
+/// with an offline log directory still names the groups of its other directories.
+pub fn list_available(cluster: &mut Cluster) -> (Vec<ListedGroup>, Option<ClientError>) {
+    let mut groups = Vec::new();
+    let outcome = cluster.through_failover(|cluster| {
+        groups.clear();
+        let mut outcome = Ok(());
         for (node, address) in cluster.brokers()?.clone() {
             let answer = cluster.ask_at_most(&address, i16::MAX, &ListGroupsRequest::default())?;
             let response: ListGroupsResponse<'_> = answer.decode()?;
             let what = || format!("could not list the groups of broker {node}");
-            answer.check(response.error_code, what)?;
+            outcome = outcome.and(answer.check(response.error_code, what));
             groups.extend(response.groups.iter().map(|group| ListedGroup {
                 id: group.group_id.to_owned(),
                 protocol_type: group.protocol_type.to_owned(),
@@ -113,11 +122,11 @@ pub fn list(cluster: &mut Cluster) -> Result<Vec<ListedGroup>, ClientError> {
                 kind: group.group_type.to_owned(),
             }));
         }
-        Ok(groups)
-    })?;
+        outcome
+    });
     groups.cold_sort();
     groups.dedup();
-    Ok(groups)
+    (groups, outcome.err())
 }
 
 /// Sends a request to a group's coordinator, retrying until the coordinator is available and has

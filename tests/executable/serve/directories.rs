@@ -14,6 +14,7 @@ use millstream::protocol::messages::metadata::{
 };
 
 use millstream_testing::client::{ask, decode};
+use millstream_testing::command::{finish, millstream};
 use millstream_testing::folder::Folder;
 use millstream_testing::requests::create_topic;
 use rustix::fs::{FlockOperation, flock};
@@ -184,6 +185,31 @@ fn what_is_in_a_missing_directory_is_offline_until_it_is_back() {
     assert_eq!(after, before);
     assert!(codes(broker.address, "t").iter().all(|(code, _)| *code == 0));
     assert_eq!(broker.stop_cleanly(), "");
+}
+
+#[test]
+fn the_groups_of_the_other_directories_are_listed_while_one_is_missing() {
+    let folder = Folder::on_disk();
+    let options = ["--set", ALL, "--set", "offsets.topic.num.partitions=3"];
+    let run = |address: SocketAddr, line: &str| {
+        let line = format!("{line} --bootstrap {address}");
+        finish(millstream(&line.split(' ').collect::<Vec<_>>()), b"")
+    };
+    let broker = started(&folder, &options);
+    assert_eq!(create_topic(broker.address, "t", 1, &[]), Ok(1));
+    // Each of these groups has a partition of its own, and so a directory.
+    for group in ["g0", "g1", "g2"] {
+        let reset = format!("groups reset-offsets {group} --topic t --to beginning --execute");
+        assert!(run(broker.address, &reset).status.success());
+    }
+    broker.stop_cleanly();
+    fs::rename(folder.path().join("b"), folder.path().join("aside")).unwrap();
+    let broker = started(&folder, &options);
+    let list = || run(broker.address, "groups list --timeout 1");
+    let count = |output: &[u8]| String::from_utf8_lossy(output).matches("Empty").count();
+    let listed = millstream_testing::waiting::eventually(list, |it| count(&it.stdout) == 2);
+    assert_eq!(listed.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&listed.stderr).contains("groups may be missing"));
 }
 
 #[test]
