@@ -39,7 +39,7 @@ pub use generated::wal_file::wal;
 
 /// The version of all of them, as each file names it. Each change of a format raises it, and adds
 /// data to `tests/released`.
-pub const VERSION: u32 = 15;
+pub const VERSION: u32 = 16;
 
 /// Whether this release reads files of `version`.
 pub fn is_readable(version: u32) -> bool {
