@@ -13,6 +13,7 @@ use crate::config::{BrokerSettings, ClusterSettings, Durability, LogFormat};
 use crate::runtime::{DriverChoice, ThreadPlacement};
 use crate::types::ColdSort as _;
 
+const REPLICAS: &str = "default.replication.factor";
 const SESSION: &str = "broker.session.timeout.ms";
 /// Line of the startup banner shown if a machine check was graded slow.
 const SLOWER: &str = "  tuning       `millstream check` says what would make this machine faster";
@@ -237,7 +238,7 @@ fn shared_options(start: &Start, cluster: &ClusterSettings, open: &OpenListeners
     for (is_needed, name, value) in [
         (has_choice, "inter.broker.listener.name", inter_broker.clone()),
         (controller != "CONTROLLER", "controller.listener.names", controller.clone()),
-        (replicas > 1, "default.replication.factor", replicas.to_string()),
+        (settings.is_set(REPLICAS), REPLICAS, replicas.to_string()),
         (settings.is_set(SESSION), SESSION, session.to_string()),
     ] {
         options.extend(is_needed.then(|| format!("--set {name}={value}")));

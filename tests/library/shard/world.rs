@@ -146,6 +146,8 @@ impl World {
             "controller.listener.names=CONTROLLER",
             "listeners=CONTROLLER://here:9093",
         ]);
+        let cluster = Arc::make_mut(&mut config.settings).cluster.as_mut().expect("it is a member");
+        cluster.founding_wait = std::time::Duration::ZERO;
         config.identity.controller_endpoints =
             vec![Endpoint { name: "CONTROLLER".into(), host: "here".into(), port: 9093 }];
         let mut world = Self::start(config, "CONTROLLER");
