@@ -38,7 +38,7 @@ impl Drop for OutgoingSlot {
 
 fn count_up(counter: &AtomicUsize, max: usize) -> bool {
     let next = |used| (used < max).then_some(used + 1);
-    counter.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok()
+    counter.try_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok()
 }
 
 impl Slots {

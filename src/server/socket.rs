@@ -204,7 +204,7 @@ impl Socket {
     }
 
     fn send_plain(&self, outbox: &Outbox) -> Moved {
-        let mut slices: SmallVec<[IoSlice<'_>; 8]> = SmallVec::new();
+        let mut slices: SmallVec<IoSlice<'_>, 8> = SmallVec::new();
         let mut flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
         for piece in outbox.pieces() {
             match piece {
@@ -312,7 +312,7 @@ fn send_encrypted(
                 }
                 _ => None,
             });
-            stream.encrypt(&slices.collect::<SmallVec<[IoSlice<'_>; 8]>>())
+            stream.encrypt(&slices.collect::<SmallVec<IoSlice<'_>, 8>>())
         }
     };
     match encrypted.and_then(|()| stream.send(socket)) {

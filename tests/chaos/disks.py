@@ -81,7 +81,7 @@ class Disk:
 
 
 def process_test():
-    built = [path for path in (TARGET / "debug" / "deps").glob("process-*") if not path.suffix]
+    built = [path for path in TARGET.glob("debug/build/millstream/*/out/process-*") if not path.suffix]
     if path := os.environ.get("PROCESS_TEST") or max(built, key=os.path.getmtime, default=None):
         return path
     raise Failed("the FUSE disk is a part of tests/process: run `cargo test --test process --no-run`")

@@ -226,7 +226,14 @@ impl Filesystem for Service {
         reply.attr(&TTL, &self.attributes(inode));
     }
 
-    fn open(&self, _request: &Request, _inode: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
+    fn open(
+        &self,
+        _request: &Request,
+        _inode: INodeNo,
+        _flags: OpenFlags,
+        _kills_suid: bool,
+        reply: ReplyOpen,
+    ) {
         // Bypass the page cache, which would keep lost sectors readable after a cut.
         reply.opened(FileHandle(0), FopenFlags::FOPEN_DIRECT_IO);
     }

@@ -20,8 +20,7 @@ class Lane(enum.Enum):
     """The priority of a stage. The value is the prefix of its commands."""
 
     # Stages that wait much or have time limits of their own, and the stages that they wait for.
-    # Python 3.11.2, which Debian 12 has, loses a value that is an empty tuple.
-    FOREGROUND = ("env",)
+    FOREGROUND = ()
     # Stages that only compute. They get the CPU time that the foreground leaves. Their I/O does not have the idle
     # class, in which it could hold up the file system's journal, and so a broker's sync.
     BACKGROUND = ("chrt", "--idle", "0", "ionice", "--class", "best-effort", "--classdata", "7")

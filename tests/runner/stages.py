@@ -43,10 +43,7 @@ GATE_CLUSTERS = """
 # A stage stands after those that it waits for.
 USUAL = [
     # It runs alone, because its tests have stages at idle priority.
-    Stage("runner", FOREGROUND, """
-        # Most users have only the system's Python.
-        PATH=/usr/bin:$PATH python3 -B -m unittest discover --start-directory tests/runner
-    """, programs=("git",)),
+    Stage("runner", FOREGROUND, "python3 -B -m unittest discover --start-directory tests/runner", programs=("git",)),
     Stage("format", FOREGROUND, "cargo fmt --all --check", after=("runner",)),
     Stage("tidy", FOREGROUND, "cargo test --locked --package millstream-tidy", after=("runner",)),
     Stage("release", FOREGROUND, 'cargo install --locked --path . --root "$TARGET/install"', after=("tidy",)),

@@ -24,5 +24,5 @@ use std::path::PathBuf;
 /// paths to test targets at compile time, but not to their libraries.
 fn profile_directory() -> PathBuf {
     let test = std::env::current_exe().unwrap();
-    test.ancestors().nth(2).expect("tests are in PROFILE/deps").to_owned()
+    test.ancestors().nth(5).expect("tests are in PROFILE/build/PACKAGE/HASH/out").to_owned()
 }

@@ -25,7 +25,8 @@ pub(crate) fn scratch(name: &str) -> PathBuf {
 /// Path of the `perf` executable. `cargo test` builds it, unless only one test target is selected.
 pub(crate) fn program() -> PathBuf {
     let test = std::env::current_exe().unwrap();
-    let program = test.parent().unwrap().with_file_name("examples").join("perf");
+    // Tests are in PROFILE/build/PACKAGE/HASH/out.
+    let program = test.ancestors().nth(5).unwrap().join("examples/perf");
     assert!(program.exists(), "build it with `cargo test --workspace --no-run`");
     program
 }

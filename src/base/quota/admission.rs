@@ -129,7 +129,7 @@ impl<K: Copy + PartialEq> Admission<K> {
         if is_limited {
             let limit = f64::from(self.limits.per_second);
             let wait = self.rate.time_until_within(limit, &self.windows, now);
-            self.next = Some(now.after(wait)).filter(|_| !wait.is_zero());
+            self.next = (!wait.is_zero()).then_some(now.after(wait));
             if self.next.is_some() {
                 return None;
             }

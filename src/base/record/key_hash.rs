@@ -22,14 +22,13 @@ pub fn murmur2(bytes: &[u8]) -> u32 {
     const SHIFT: u32 = 24;
     // The length is truncated to 32 bits, as in Java.
     let mut hash = SEED ^ bytes.len() as u32;
-    let mut words = bytes.chunks_exact(4);
-    for word in &mut words {
-        let mut word = u32::from_le_bytes(word.try_into().expect("four bytes"));
+    let (words, rest) = bytes.as_chunks();
+    for word in words {
+        let mut word = u32::from_le_bytes(*word);
         word = word.wrapping_mul(FACTOR);
         word ^= word >> SHIFT;
         hash = hash.wrapping_mul(FACTOR) ^ word.wrapping_mul(FACTOR);
     }
-    let rest = words.remainder();
     for (at, byte) in rest.iter().enumerate() {
         hash ^= u32::from(*byte) << (8 * at);
     }

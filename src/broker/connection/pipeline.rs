@@ -20,7 +20,7 @@ pub enum Inserted {
 }
 
 /// The inserted parts of a response, each with its offset in the encoded bytes, in ascending order.
-pub type InsertedParts = SmallVec<[(usize, Inserted); 4]>;
+pub type InsertedParts = SmallVec<(usize, Inserted), 4>;
 
 /// An encoded response, and the parts to insert into it when it is sent.
 #[derive(Clone, Debug)]
@@ -199,7 +199,7 @@ mod tests {
         assert!(outbox.is_empty() && pipeline.is_next(turns[0]));
         assert_eq!(pipeline.bytes(), 1);
         let memory = Inserted::Memory(MemoryRange::copy_of(b"xy"));
-        let inserted = smallvec::smallvec![(1, memory)];
+        let inserted = [(1, memory)].into();
         let first = Response { mark: MARK, bytes: b"ab".to_vec(), inserted };
         pipeline.respond(turns[0], Some(first), &mut outbox);
         pipeline.answered(turns[3], &mut outbox);

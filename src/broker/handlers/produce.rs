@@ -59,8 +59,8 @@ const PARTITIONS_MAX: usize = 100_000;
 pub struct Produce {
     acks: i16,
     is_transactional: bool,
-    topics: SmallVec<[Target; 1]>,
-    items: SmallVec<[ProduceItem; 2]>,
+    topics: SmallVec<Target, 1>,
+    items: SmallVec<ProduceItem, 2>,
     /// Number of partitions that have no result yet.
     waiting: u32,
     /// The index of the item that got its result last.
@@ -677,7 +677,7 @@ impl Produce {
         let has_failed = self.first_error().is_some();
         let faults: Vec<Vec<BatchIndexAndErrorMessage<'_>>> =
             if has_failed { self.items.iter().map(faults_of).collect() } else { Vec::new() };
-        let mut partitions: SmallVec<[PartitionProduceResponse<'_>; 4]> = self
+        let mut partitions: SmallVec<PartitionProduceResponse<'_>, 4> = self
             .items
             .iter()
             .enumerate()
@@ -695,7 +695,7 @@ impl Produce {
         }
         let ends = self.topics.iter().skip(1).map(|target| target.items_start);
         let ends = ends.chain([self.items.len()]);
-        let topics: SmallVec<[TopicProduceResponse<'_>; 2]> = self
+        let topics: SmallVec<TopicProduceResponse<'_>, 2> = self
             .topics
             .iter()
             .zip(ends)

@@ -130,7 +130,7 @@ pub struct Leadership {
     pub(super) proposal: Option<InSyncProposal>,
     epoch_start: Offset,
     elected_at: Instant,
-    followers: SmallVec<[FollowerProgress; 2]>,
+    followers: SmallVec<FollowerProgress, 2>,
     /// The first replica, which preferred elections choose while it is in sync.
     preferred: Option<NodeId>,
     proposes_from: Instant,

@@ -153,7 +153,7 @@ pub struct FetchRelay {
     pub fetcher: ReplicaFetcher,
     /// The last claim is fetched. A partition that moves has two for a moment, because the reports
     /// of its old and its new shard arrive in any order.
-    claims: Map<TopicPartition, SmallVec<[StepClaim; 1]>>,
+    claims: Map<TopicPartition, SmallVec<StepClaim, 1>>,
     window_start: Option<Instant>,
     window_responses: u64,
     /// The responses in which a partition had reached its own limit.

@@ -79,7 +79,7 @@ pub(super) struct Connection {
     counted_bytes: usize,
     /// Set while part of a shared response is unsent.
     pub(super) holds_shared: bool,
-    pub(super) waiting: SmallVec<[OperationId; 2]>,
+    pub(super) waiting: SmallVec<OperationId, 2>,
     /// Memory used by the waiting requests.
     pub(super) waiting_bytes: usize,
     pub(super) pending_writes: PendingWrites,

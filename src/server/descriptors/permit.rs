@@ -19,7 +19,7 @@ impl PermitCount {
     /// A permit, unless `max` exist already.
     pub(crate) fn take(&self, max: usize) -> Option<Permit> {
         let next = |count| (count < max).then_some(count + 1);
-        let taken = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+        let taken = self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, next);
         taken.is_ok().then(|| Permit(Arc::clone(&self.0)))
     }
 }

@@ -266,7 +266,7 @@ fn complain() {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     let now = clock::instant().get();
     let postpone = |next| (now >= next).then_some(now + COMPLAINT_NANOS);
-    if NEXT.fetch_update(Ordering::Relaxed, Ordering::Relaxed, postpone).is_ok() {
+    if NEXT.try_update(Ordering::Relaxed, Ordering::Relaxed, postpone).is_ok() {
         tracing::warn!(
             target: "millstream::runtime::descriptors",
             "too many open files, so disk work waits: raise `ulimit -n` or fs.file-max"

@@ -42,7 +42,7 @@ impl Security {
             has_tls: protocols.any(SecurityProtocol::has_tls),
         };
         *self.of_brokers.lock().unwrap_or_else(PoisonError::into_inner) =
-            Some(protection).filter(|_| !brokers.is_empty());
+            (!brokers.is_empty()).then_some(protection);
     }
 
     fn of_brokers(&self) -> Option<BrokersProtection> {

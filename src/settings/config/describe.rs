@@ -251,7 +251,7 @@ fn of_layers(layers: &Layers, name: &str) -> Vec<Synonym> {
         for name in &names {
             let Some(value) = text(name) else { continue };
             let shown = definitions::broker_setting(name).is_some_and(|row| !row.is_sensitive());
-            let value = Some(value).filter(|_| shown).and_then(described_value);
+            let value = shown.then_some(value).and_then(described_value);
             synonyms.push(Synonym { name: (*name).to_owned(), value, source });
         }
     };

@@ -51,7 +51,7 @@ pub fn embedded_secret(value: &str) -> Option<&str> {
     let pem = || value.split_once("-----BEGIN").map(|(_, rest)| rest);
     let login = || Some(value.split_once("://")?.1.rsplit_once('@')?.0);
     let lower = value.to_ascii_lowercase();
-    let query = || Some(value.split_once('?')?.1).filter(|_| lower.trim().starts_with("http"));
+    let query = || lower.trim().starts_with("http").then_some(value.split_once('?')?.1);
     let assigned = |word: &&str| {
         let mut rests = lower.match_indices(word).map(|(at, _)| &value[at + word.len()..]);
         rests.find_map(|rest| rest.trim_start().strip_prefix('='))

@@ -131,7 +131,7 @@ impl ClusterWorld<'_> {
             self.model
                 .judge("tiered", tiered::check_replica(&self.bucket.store, &image, partition));
             let has_risen = self.seen.committed.note(node_id(place.node), partition);
-            let result = self.check_complete(id, state, Some(place.node).filter(|_| !has_risen));
+            let result = self.check_complete(id, state, (!has_risen).then_some(place.node));
             self.model.judge("complete", result);
             if partition.is_leader() && !self.layout.elects_uncleanly {
                 let result = replicated::check(&self.model, partition, self.seen.replicated(id));

@@ -18,7 +18,7 @@ impl OffsetIndex {
     /// and `end_offset`, and must ascend: a power cut may have left zeros or stale bytes.
     pub fn parse(bytes: &[u8], base: Offset, end_position: Position, end_offset: Offset) -> Self {
         let mut entries: Vec<(u32, u32)> = Vec::with_capacity(bytes.len() / ENTRY_BYTES);
-        for entry in bytes.chunks_exact(ENTRY_BYTES) {
+        for entry in bytes.as_chunks::<ENTRY_BYTES>().0 {
             let (relative, position) = entry.split_at(4);
             let relative = u32::from_be_bytes(relative.try_into().expect("four bytes"));
             let position = u32::from_be_bytes(position.try_into().expect("four bytes"));

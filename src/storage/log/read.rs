@@ -54,7 +54,7 @@ impl Part {
 }
 
 /// Parts in log order.
-pub type Parts = SmallVec<[Part; 2]>;
+pub type Parts = SmallVec<Part, 2>;
 
 /// Data that must be loaded before a read can continue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -18,7 +18,7 @@ use crate::types::{Offset, Position, TopicPartition};
 const MARK_DISTANCE_BYTES: u64 = 512;
 
 /// A few ranges of memory, in order.
-pub type Ranges = SmallVec<[MemoryRange; 4]>;
+pub type Ranges = SmallVec<MemoryRange, 4>;
 
 /// A buffer with a contiguous range of one segment's bytes. The chunks of a segment follow each
 /// other without a gap.
@@ -331,9 +331,9 @@ impl Tail {
         if let Some(bytes) = chunk.buffer.filled().get(from..)?.first_chunk() {
             return decode(bytes);
         }
-        let mut bytes = SmallVec::<[u8; HEADER_BYTES]>::new();
+        let mut bytes = SmallVec::<u8, HEADER_BYTES>::new();
         for range in self.ranges_from(segment_base_offset, position, HEADER_BYTES as u64) {
-            bytes.extend_from_slice(&range);
+            bytes.extend(&*range);
         }
         decode(bytes.first_chunk()?)
     }

@@ -18,7 +18,7 @@ impl TimeIndex {
     /// `end_offset`.
     pub fn parse(bytes: &[u8], base: Offset, end_offset: Offset) -> Self {
         let mut entries: Vec<(i64, u32)> = Vec::with_capacity(bytes.len() / ENTRY_BYTES);
-        for entry in bytes.chunks_exact(ENTRY_BYTES) {
+        for entry in bytes.as_chunks::<ENTRY_BYTES>().0 {
             let (timestamp, relative) = entry.split_at(8);
             let timestamp = i64::from_be_bytes(timestamp.try_into().expect("eight bytes"));
             let relative = u32::from_be_bytes(relative.try_into().expect("four bytes"));

@@ -74,7 +74,7 @@ impl EndLookup {
         let Some(last) = segments.last().filter(|last| last.end_offset == end) else {
             let end =
                 UploadedEnd { offset: end, producers: None, markers: Vec::new(), leader_epoch };
-            return EndStep::Done(Ok(Some(end).filter(|_| !is_closed)));
+            return EndStep::Done(Ok((!is_closed).then_some(end)));
         };
         self.last = Some((*last, leader_epoch));
         let [_, key] = self.keys.segment(last.name);

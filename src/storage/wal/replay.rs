@@ -431,7 +431,7 @@ impl Replay {
     fn search_behind(&mut self, window: &MemoryRange) -> Result<bool, ReplayError> {
         let file = &self.files[self.current];
         let (identity, file_len) = (file.identity, file.len);
-        for block in window.chunks_exact(BLOCK_BYTES) {
+        for block in window.as_chunks::<BLOCK_BYTES>().0 {
             let Some(commit) = Commit::parse(block, identity) else { continue };
             if commit.durable_lsn >= self.expected {
                 return Err(self.corrupt("a later commit calls it durable"));
@@ -459,7 +459,8 @@ impl Replay {
         mut first: Option<Lsn>,
     ) -> Result<bool, ReplayError> {
         let oldest = self.first_generation();
-        let commits = window.chunks_exact(BLOCK_BYTES).filter_map(Commit::parse_any);
+        let commits =
+            window.as_chunks::<BLOCK_BYTES>().0.iter().filter_map(|it| Commit::parse_any(it));
         for (_, commit) in commits.filter(|(of, _)| of.generation >= oldest) {
             if commit.durable_lsn >= *first.get_or_insert(commit.first_lsn) {
                 return Err(self.corrupt("its file has lost its first block"));

@@ -84,7 +84,7 @@ mod tests {
     #[test]
     fn any_stretch_of_turns_has_the_weights() {
         let choice = PartitionChoice { weights: vec![7.0, 0.0, 2.0, 1.0], ..Default::default() };
-        for turns in choice.turns(4).chunks_exact(100) {
+        for turns in choice.turns(4).as_chunks::<100>().0 {
             for (partition, expected) in [(0, 68..=72), (1, 0..=0), (2, 18..=22), (3, 8..=12)] {
                 assert!(expected.contains(&turns.iter().filter(|it| **it == partition).count()));
             }

@@ -32,9 +32,9 @@ fn texts_mean_what_they_mean_to_java() {
     for row in rows(FILES) {
         let text = unescaped(row[0]).unwrap();
         let ours = Properties::parse("file", &text);
-        let pairs = row[1..].chunks_exact(2);
+        let pairs = row[1..].as_chunks().0.iter();
         let expected: Option<BTreeMap<String, String>> =
-            pairs.map(|pair| Some((unescaped(pair[0])?, unescaped(pair[1])?))).collect();
+            pairs.map(|[name, value]| Some((unescaped(name)?, unescaped(value)?))).collect();
         let Some(expected) = expected.filter(|_| row[1] != "malformed") else {
             assert!(ours.is_err(), "{text:?}");
             continue;

@@ -63,7 +63,7 @@ struct ConsumerPlace {
 #[derive(Debug)]
 pub struct Fetch {
     mode: Mode,
-    items: SmallVec<[FetchItem; 1]>,
+    items: SmallVec<FetchItem, 1>,
     bytes_min: u64,
     bytes_max: u64,
     /// Deadline of the wait for data. `None` if the fetch does not wait.
@@ -215,7 +215,7 @@ fn topic_key(uses_ids: bool, name: &str, id: Uuid, topics: &Topics) -> TopicKey 
     TopicKey::Name(known.unwrap_or_else(|| Arc::from(name)))
 }
 
-fn wanted(request: &FetchRequest<'_>, uses_ids: bool, topics: &Topics) -> SmallVec<[Wanted; 1]> {
+fn wanted(request: &FetchRequest<'_>, uses_ids: bool, topics: &Topics) -> SmallVec<Wanted, 1> {
     let mut all = SmallVec::new();
     for topic in request.topics {
         let key = topic_key(uses_ids, topic.topic, topic.topic_id, topics);
@@ -233,7 +233,7 @@ fn wanted(request: &FetchRequest<'_>, uses_ids: bool, topics: &Topics) -> SmallV
 
 /// Removes duplicate partitions as Kafka does: each keeps its first position and its last
 /// parameters.
-fn once(mut all: SmallVec<[Wanted; 1]>) -> SmallVec<[Wanted; 1]> {
+fn once(mut all: SmallVec<Wanted, 1>) -> SmallVec<Wanted, 1> {
     if all.len() < 2 {
         return all;
     }
@@ -492,7 +492,7 @@ impl Fetch {
     }
 
     fn write(&mut self, ctx: &mut Context<'_>, session_id: i32) {
-        let mut parts: SmallVec<[Part; 4]> = SmallVec::new();
+        let mut parts: SmallVec<Part, 4> = SmallVec::new();
         let mut aborted = Vec::new();
         if self.read_committed {
             aborted.extend(self.items.iter().flat_map(FetchItem::aborted).map(|it| {
@@ -503,7 +503,7 @@ impl Fetch {
             }));
         }
         let mut rest = self.read_committed.then_some(&aborted[..]);
-        let mut partitions: SmallVec<[PartitionData<'_>; 2]> = self
+        let mut partitions: SmallVec<PartitionData<'_>, 2> = self
             .items
             .iter()
             .map(|item| {
@@ -521,7 +521,7 @@ impl Fetch {
             nodes = self.hint_at_leaders(LeaderHints::new(ctx, &place.listener), &mut partitions);
             node_endpoints = Array::new(&nodes);
         }
-        let mut topics: SmallVec<[FetchableTopicResponse<'_>; 2]> = SmallVec::new();
+        let mut topics: SmallVec<FetchableTopicResponse<'_>, 2> = SmallVec::new();
         let mut start = 0;
         for end in 1..=self.items.len() {
             let topic = &self.items[start].wanted.topic;

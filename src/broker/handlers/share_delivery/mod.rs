@@ -88,7 +88,7 @@ fn begin_fetch(
         let owner = SessionOwner { shard: ctx.view.shard, connection: frame.connection };
         ShareSessionCall::Open { owner, partitions: named }
     };
-    let terms = Some(terms).filter(|_| epoch != CLOSING_EPOCH && !request.is_renew_ack);
+    let terms = (epoch != CLOSING_EPOCH && !request.is_renew_ack).then_some(terms);
     Ok(ShareExchange::begin(ctx, frame, (key, epoch, call), acknowledged, terms))
 }
 

@@ -31,7 +31,7 @@ pub struct Acknowledgement {
     pub first: i64,
     pub last: i64,
     /// One type for all offsets, or one for each.
-    pub types: SmallVec<[AcknowledgeType; 16]>,
+    pub types: SmallVec<AcknowledgeType, 16>,
 }
 
 impl SharePartition {

@@ -85,7 +85,7 @@ fn a_timeout_fails_each_call_of_the_connection_once() {
 #[test]
 fn a_peer_that_breaks_the_protocol_is_disconnected() {
     for bytes in [&b"HTTP/1.1 400"[..], &[0xff; 8], &[0; 8], &responses(&[(5, 2, 0)])] {
-        let mut peers = calling(&[0..=4]);
+        let mut peers = calling(core::slice::from_ref(&(0..=4)));
         receive(&mut peers, bytes, usize::MAX);
         assert_eq!(outcomes(&mut peers), [(0, Err(CallFailure::Unsupported))]);
         assert_eq!(peers.effects, [PeerEffect::Close(CONNECTION)]);
@@ -110,7 +110,7 @@ fn an_address_of_a_shared_name_is_secured_by_that_name() {
 
 #[test]
 fn an_announced_length_allocates_nothing() {
-    let mut peers = calling(&[0..=4]);
+    let mut peers = calling(core::slice::from_ref(&(0..=4)));
     receive(&mut peers, &(100_i32 << 20).to_be_bytes(), usize::MAX);
     assert!(peers.space(CONNECTION).unwrap().len() < 8192);
 }

@@ -112,8 +112,8 @@ impl Roles<'_> {
         let own = self.view.identity.node;
         let is_leaving = !state.in_sync_replicas.contains(&own)
             && self.view.image.brokers.get(&own).is_some_and(|it| it.is_shutting_down);
-        let leader = Some((state.leader, state.leader_epoch))
-            .filter(|_| state.leader.get() >= 0 && !is_leaving);
+        let leader =
+            (state.leader.get() >= 0 && !is_leaving).then_some((state.leader, state.leader_epoch));
         if state.leader == NO_LEADER && state.replicas.len() > 1 {
             self.following.reports.want(now.instant, id, state.leader_epoch);
         }

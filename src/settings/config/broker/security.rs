@@ -167,7 +167,7 @@ pub(super) fn read(
     }
     let authorizer = authorizer(reader, notices)?;
     let outgoing = |listener: &str, protocol: SecurityProtocol, setting| {
-        let mechanism = Some(reader.text(setting)?).filter(|_| protocol.has_sasl());
+        let mechanism = protocol.has_sasl().then_some(reader.text(setting)?);
         Ok::<_, SettingError>(Outgoing { listener: listener.to_owned(), protocol, mechanism })
     };
     let to_brokers = cluster::inter_broker_listener(reader, &listeners.for_clients).ok();

@@ -86,7 +86,7 @@ pub struct ProducerEntry {
     /// Time of the last write, by the broker's clock. Preserved across restarts.
     pub seen: Timestamp,
     /// The last batches, oldest first, at most five.
-    pub batches: SmallVec<[ProducerBatch; BATCHES_MAX]>,
+    pub batches: SmallVec<ProducerBatch, BATCHES_MAX>,
     /// The epoch of the coordinator that wrote its last marker; -1 without one.
     pub coordinator_epoch: i32,
     /// First offset of the open transaction, if any.
@@ -643,7 +643,7 @@ mod tests {
         producers.appended(&header(0, 0, 1, 0), &[], at(0));
         let entry = producers.entries[&ProducerId::new(9)].clone();
         let mut many = entry.clone();
-        many.batches = SmallVec::from_elem(entry.batches[0], BATCHES_MAX + 1);
+        many.batches = [entry.batches[0]; BATCHES_MAX + 1].into();
         assert_eq!(Producers::default().restore(ProducerId::new(0), many), Err(TooMany));
         let mut restored = Producers::default();
         for id in 0..PRODUCERS_MAX {

@@ -57,7 +57,7 @@ impl Producers {
             let id = ProducerId::new(i64::from_be_bytes(take(rest)?));
             let mut entry = entry(rest, now)?;
             if let Some(earlier) = producers.entries.get(&id) {
-                entry.batches.insert_from_slice(0, &earlier.batches);
+                entry.batches.insert_from_slice_copy(0, &earlier.batches);
             }
             producers.restore(id, entry).ok()?;
         }

@@ -28,7 +28,7 @@ pub(crate) struct StoredPartition {
     lane: LaneIndex,
     /// For each live write-ahead log file with bytes of this partition: the file's generation
     /// number, and the place of the first such byte in the partition's log.
-    logged: SmallVec<[(u64, Place); 2]>,
+    logged: SmallVec<(u64, Place), 2>,
     /// Generation of the oldest write-ahead log file with bytes that were unsynced at the last
     /// checkpoint.
     recorded_need: Option<u64>,

@@ -98,7 +98,7 @@ impl Socket {
     /// Makes one vectored write and returns the number of bytes written. With TLS, bytes count as
     /// written once they are encrypted.
     pub(super) fn write<'a>(&mut self, parts: impl Iterator<Item = &'a [u8]>) -> io::Result<usize> {
-        let parts: SmallVec<[IoSlice<'_>; PARTS_MAX]> =
+        let parts: SmallVec<IoSlice<'_>, PARTS_MAX> =
             parts.take(PARTS_MAX).map(IoSlice::new).collect();
         if let Some(tls) = &mut self.tls {
             let is_flushed = flush(tls, &self.stream)?;

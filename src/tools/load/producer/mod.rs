@@ -537,7 +537,7 @@ pub(super) fn produce_request(
     (version, acks): (i16, i16),
     (correlation, now): (i32, Instant),
 ) -> Request {
-    let partitions: SmallVec<[PartitionProduceData<'_>; 8]> = batches
+    let partitions: SmallVec<PartitionProduceData<'_>, 8> = batches
         .iter()
         .map(|batch| PartitionProduceData {
             index: batch.partition,
