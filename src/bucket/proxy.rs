@@ -63,12 +63,22 @@ fn address_of(uri: &Uri) -> (String, u16) {
 /// The error leaves out the URL, which may have a password.
 fn parse(source: &str, url: &str) -> Result<Proxy, String> {
     let is_http = |it: &Proxy| matches!(it.protocol(), ProxyProtocol::Http | ProxyProtocol::Https);
-    Proxy::new(url).ok().filter(is_http).ok_or_else(|| {
+    Proxy::new(url).ok().filter(is_http).and_then(|it| tunnelling(&it)).ok_or_else(|| {
         format!(
             "{source} cannot be used for the bucket: write http://HOST:PORT or \
              http://USER:PASSWORD@HOST:PORT, or set remote.log.storage.proxy=none"
         )
     })
+}
+
+/// Plain requests take a tunnel too, so that the proxy neither caches a manifest nor changes a signed
+/// header.
+fn tunnelling(proxy: &Proxy) -> Option<Proxy> {
+    let mut builder = Proxy::builder(proxy.protocol()).host(proxy.host()).port(proxy.port());
+    if let Some(user) = proxy.username() {
+        builder = builder.username(user).password(proxy.password().unwrap_or_default());
+    }
+    builder.force_tunnel(true).build().ok()
 }
 
 /// Whether an entry of `NO_PROXY` names the host, its domain or its network.
