@@ -9,7 +9,7 @@ import subprocess
 import sessions
 import without_ring
 from broker import BINARY
-from clients import JAVA, JAVA_SERVER, JVM, Failed
+from clients import JAVA, JAVA_SERVER, OLD_JVM, Failed
 from freezing import freeze
 from logins import Endpoint, Login
 from protection import AUTHORIZER, protocol_of
@@ -30,7 +30,7 @@ def java_of(release):
         return JAVA
     if not (EARLIER_KAFKA / release).is_dir():
         raise Failed(f"Kafka {release} is not installed: run tests/chaos/earlier-kafka {release}")
-    return [*JVM, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", f"{EARLIER_KAFKA / release}/*"]
+    return [*OLD_JVM, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", f"{EARLIER_KAFKA / release}/*"]
 
 
 def kafka_tool(name, *arguments, release=None):

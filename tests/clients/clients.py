@@ -15,8 +15,12 @@ ARCHIVE = CACHE / "java.jsa"
 JVM = [
     "java", "-Xmx512M", "-Xmn32M", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData",
     "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote", "-XX:ArchiveRelocationMode=0",
-    "-XX:CompileThresholdScaling=5", "-Dlog4j2.disable.jmx=true",
+    "-XX:CompileThresholdScaling=5", "-Dlog4j2.disable.jmx=true", "--enable-native-access=ALL-UNNAMED",
+    # The archive fits only a JVM with the same exports. Logins.java needs this one.
+    "--add-exports=java.base/sun.security.tools.keytool=ALL-UNNAMED",
 ]
+# Kafka's SASL before 3.9.1 needs a method that Java 23 has disabled, so earlier releases run on Debian's Java.
+OLD_JVM = ["/usr/lib/jvm/default-java/bin/java", *JVM[1:]]
 # Kafka's classes, and ours behind them: the archive is for those who begin with Kafka's.
 CLASSES = [f"-XX:SharedArchiveFile={ARCHIVE}", "-cp", f"{CACHE / 'java'}/*:{CACHE / 'java-classes'}"]
 # Without the optimizing compiler AES-GCM is very slow, so Kafka's nodes, Streams and Connect use ChaCha20.
@@ -48,7 +52,7 @@ def generations():
     for line in (HERE / "generations.txt").read_text().splitlines():
         name = line.replace(" ", "-")
         if line.startswith("kafka-clients "):
-            yield name, [*JVM, "-cp", f"{CACHE / name}/*:{CACHE / 'java-classes'}", "Client"]
+            yield name, [*OLD_JVM, "-cp", f"{CACHE / name}/*:{CACHE / 'java-classes'}", "Client"]
         else:
             program = HERE / "python" / "kafka_python.py"
             yield name, ["env", f"PYTHONPATH={CACHE / name}", PYTHON, program]

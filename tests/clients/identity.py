@@ -45,8 +45,7 @@ class Jvm:
     """One JVM that runs keytool and the Java client: see java/Logins.java."""
 
     def __init__(self, directory, properties):
-        exports = "--add-exports=java.base/sun.security.tools.keytool=ALL-UNNAMED"
-        command = [*JAVA, exports, *(f"-D{name}={value}" for name, value in properties.items()), "Logins"]
+        command = [*JAVA, *(f"-D{name}={value}" for name, value in properties.items()), "Logins"]
         self.log = directory / "java.log"
         with open(self.log, "ab") as log:
             self.process = subprocess.Popen(

@@ -101,8 +101,7 @@ def lives(name, broker, scratch, fenced_offset=4, wait_for_others=lambda: None):
             second.open("successor", 5)
             if first.tries("commit"):
                 raise Failed("a fenced producer has committed")
-            # sarama has no text for PRODUCER_FENCED.
-            if not re.search("fenced|old epoch|code = 90", first.errors.read_text(), re.I):
+            if not re.search("fence[ds]|old epoch", first.errors.read_text(), re.I):
                 raise Failed(f"the fenced producer says {first.errors.read_text()[-1500:]}")
             expect(name, broker, ["committed", "before-kill", "after-kill"], 3)
             second.do("commit")

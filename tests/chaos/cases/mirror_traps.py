@@ -6,7 +6,7 @@ import struct
 import admin
 import batches
 import crc32c
-from clients import JVM
+from clients import OLD_JVM
 from cluster import WAIT_SECONDS, Cluster, expect, say
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from mirrors import logs, mirror_maker
@@ -225,7 +225,7 @@ def silent_mirror_maker(cluster: Cluster) -> str:
     mirrors = [begin(source, cluster, topic, "a", "b") for topic in ("overtaken", "recreated")]
 
     def run_mirror_maker(*values: str) -> None:
-        maker = mirror_maker.start(source, theirs, JVM, {"new.task.shutdown.graceful.timeout.ms": 60_000})
+        maker = mirror_maker.start(source, theirs, OLD_JVM, {"new.task.shutdown.graceful.timeout.ms": 60_000})
         for topic in (it.name for it in mirrors):
             theirs.wait("MirrorMaker 2", lambda it=topic: logs.offset(theirs, it) >= len(values))
             expect(f"MirrorMaker 2's copy of {topic}", logs.read(theirs, topic), list(values))
