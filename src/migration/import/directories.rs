@@ -4,9 +4,9 @@ use crate::consensus::METADATA_DIRECTORY;
 use crate::disk::{Change, has};
 use crate::io::{DirectoryEntry, FileName};
 use crate::kafka_files::{self, OffsetCheckpoint, UNKNOWN_EPOCH};
-use crate::prng::Prng;
-use crate::store::{META_PROPERTIES, MetaProperties, WAL_DIRECTORY};
-use crate::types::{BrokerEpoch, Uuid};
+use crate::metadata::Image;
+use crate::store::{META_PROPERTIES, MetaProperties, WAL_DIRECTORY, partition_named};
+use crate::types::{BrokerEpoch, NodeId, Uuid};
 use crate::{Disk, NodeDirectories, Obstacle, ObstacleKind};
 
 #[derive(Debug)]
@@ -22,13 +22,13 @@ pub(super) struct KafkaDirectory {
     pub(super) first_dirty_offsets: OffsetCheckpoint,
 }
 
-/// Reads `meta.properties`. `changes` adds the directory id, which Kafka writes only since 3.7, and
+/// Reads `meta.properties`. `changes` adds `new_id` as directory id, which Kafka writes only since 3.7, and
 /// `node.id`, which earlier releases of Millstream need. Kafka ignores `node.id` beside `broker.id`.
 pub(super) fn read_properties(
     disk: Disk<'_>,
     directory: &FileName,
     node: &NodeDirectories,
-    (prng, changes): (&mut Prng, &mut Vec<Change>),
+    (new_id, changes): (Uuid, &mut Vec<Change>),
 ) -> Result<MetaProperties, Obstacle> {
     let path = directory.join(META_PROPERTIES);
     let bytes = disk.read_file(&path)?.ok_or_else(|| {
@@ -51,7 +51,7 @@ pub(super) fn read_properties(
         added += &format!("node.id={id}\n");
     }
     if !sets("directory.id") {
-        added += &format!("directory.id={}\n", Uuid::from_random(|| prng.next_u64()));
+        added += &format!("directory.id={new_id}\n");
     }
     if !added.is_empty() {
         text = format!("{}\n{added}", text.trim_end());
@@ -103,6 +103,20 @@ impl KafkaDirectory {
 
     pub(super) fn id(&self) -> Uuid {
         self.properties.directory_id
+    }
+
+    /// The id under which the cluster knows this directory's replicas, if none of `all` has it. A
+    /// `meta.properties` that has lost its id gets this one: with another, its disk would count as
+    /// missing.
+    pub(super) fn earlier_id(&self, all: &[Self], cluster: &Image, node: NodeId) -> Option<Uuid> {
+        let registered = cluster.brokers.get(&node)?;
+        self.entries.iter().find_map(|entry| {
+            let (topic, index) = partition_named(&entry.name)?;
+            let id =
+                cluster.partition_named(topic, i32::try_from(index).ok()?)?.1.directory_of(node);
+            let is_registered = registered.log_directories.iter().any(|it| it.id == id);
+            (is_registered && all.iter().all(|it| it.id() != id)).then_some(id)
+        })
     }
 }
 

@@ -74,17 +74,24 @@ impl ImportPlan {
         let ImportOptions { seed, compacts_by_default, .. } = options;
         let (disk, mut prng, mut handover) = (Disk(files), Prng::new(seed), Vec::new());
         let mut directories = Vec::new();
+        let mut new_id = || Uuid::from_random(|| prng.next_u64());
         for path in node.log_directories() {
-            let properties = read_properties(disk, path, node, (&mut prng, &mut handover))?;
+            let properties = read_properties(disk, path, node, (new_id(), &mut Vec::new()))?;
             directories.push(KafkaDirectory::read(disk, path, properties)?);
-            handover.push(Change::SyncDirectory(path.clone()));
         }
         let of_metadata = match directories.iter().find(|it| it.path == node.metadata) {
             Some(directory) => directory.properties,
-            None => read_properties(disk, &node.metadata, node, (&mut prng, &mut handover))?,
+            None => read_properties(disk, &node.metadata, node, (new_id(), &mut handover))?,
         };
         check_ensemble(&directories, (&node.metadata, of_metadata))?;
         let cluster = &read_metadata_log(disk, node, of_metadata)?;
+        for index in 0..directories.len() {
+            let earlier_id = directories[index].earlier_id(&directories, cluster, node.node);
+            let KafkaDirectory { path, properties, .. } = &mut directories[index];
+            let id = earlier_id.unwrap_or(properties.directory_id);
+            *properties = read_properties(disk, path, node, (id, &mut handover))?;
+            handover.push(Change::SyncDirectory(path.clone()));
+        }
         let inventory =
             Inventory { node: node.node, cluster, directories: &directories, compacts_by_default };
         let replicas = inventory.replicas(files)?;
@@ -131,7 +138,7 @@ impl ImportPlan {
         files: &impl BlockingFiles,
         node: &NodeDirectories,
     ) -> Result<Image, Vec<Obstacle>> {
-        let unused = (&mut Prng::new(0), &mut Vec::new());
+        let unused = (Uuid::from_halves(1, 1), &mut Vec::new());
         let properties = read_properties(Disk(files), &node.metadata, node, unused)?;
         let cluster = read_metadata_log(Disk(files), node, properties)?;
         all_or_obstacles::<()>(Vec::new(), features_beyond_millstream(&cluster.features))?;
