@@ -362,6 +362,19 @@ fn transaction_markers_get_no_letters() {
 }
 
 #[test]
+fn a_record_that_is_too_large_for_the_leader_gets_headers_beside_a_marker() {
+    let mut bench = Bench::new();
+    (bench.topic.bytes_max, bench.leader_bytes_max) = (1 << 20, 2000);
+    bench.produce(0, Codec::None, &[5000]);
+    bench.end_transaction(1);
+    bench.produce(2, Codec::None, &[1]);
+    bench.push("g", 0, 2, DeadCause::Exhausted);
+    bench.run(1);
+    let letters: Vec<_> = bench.letters.iter().map(|it| (it.offset(), it.value_bytes)).collect();
+    assert_eq!(letters, [(0, None), (2, Some(1))]);
+}
+
+#[test]
 fn few_attempts_run_at_once_and_a_forgotten_one_archives_nothing() {
     let mut bench = Bench::new();
     (bench.topic.copies, bench.held) = (false, Some(Vec::new()));

@@ -37,6 +37,8 @@ pub struct LetterOrder {
     /// Sorted by offset. The batch takes as many of their first offsets as it can.
     pub ranges: Vec<DeadRange>,
     pub originals: Originals,
+    /// The letters before this offset are written without their records.
+    pub copies_from: Offset,
     /// The batch takes no letter beyond this size, except its first.
     pub fill_bytes: usize,
     pub now: Timestamp,
@@ -83,6 +85,7 @@ impl LetterOrder {
                         composer.add_bare_before(batch.header().base_offset);
                         composer.skip_before(end);
                     } else if self.topic.copies {
+                        composer.add_bare_before(self.copies_from.min(end));
                         composer.add_copies(&batch);
                     }
                     composer.add_bare_before(end);

@@ -92,8 +92,10 @@ struct LetterQueue {
     read_failures: u32,
     /// The size of batches. It shrinks if the topic's leader has a lower limit than this broker.
     fill_bytes: usize,
-    /// Records whose letters get only headers: they are unreadable, or too large for the topic.
+    /// Unreadable records, whose letters get only headers.
     uncopied: Option<RangeInclusive<Offset>>,
+    /// A record that is too large for the topic, with the markers around it. It gets only headers too.
+    oversized: Option<RangeInclusive<Offset>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -158,6 +160,7 @@ impl LetterWriter {
                 read_failures: 0,
                 fill_bytes: PIECE_BYTES,
                 uncopied: None,
+                oversized: None,
             }
         });
         queue.ranges.insert(range.first, range);
@@ -354,12 +357,16 @@ impl LetterWriter {
             unreachable!("{attempt:?} does not read")
         };
         let stage = AttemptStage::Composing { to: topic.id, bytes_max: topic.bytes_max };
+        let queue = self.queue(&attempt.key);
+        let oversized = queue.oversized.as_ref().filter(|it| it.contains(&attempt.ranges[0].first));
+        let copies_from = oversized.map_or(Offset::ZERO, |it| it.end().plus(1));
         let order = LetterOrder {
             key: attempt.key.clone(),
             topic,
             ranges: attempt.ranges.clone(),
             originals,
-            fill_bytes: self.queue(&attempt.key).fill_bytes,
+            copies_from,
+            fill_bytes: queue.fill_bytes,
             now: now.timestamp,
         };
         let output = LetterOutput::Compose(id, Box::new(order));
@@ -392,7 +399,7 @@ impl LetterWriter {
                 queue.fill_bytes = queue.fill_bytes.min(bytes) / 2;
             }
             Err(LetterFault::TooLarge) if copies > 0 => {
-                self.queue(&attempt.key).uncopied = Some(through..=through);
+                self.queue(&attempt.key).oversized = Some(attempt.ranges[0].first..=through);
             }
             Err(LetterFault::TooLarge) => {
                 let problem = "even the headers exceed the topic's max.message.bytes".to_owned();
