@@ -44,6 +44,19 @@ fn an_emptied_node_hears_its_cluster_and_founds_no_second() {
     }
 }
 
+#[test]
+fn a_lower_node_founds_no_cluster_beside_one_that_listens() {
+    let mut world = QuorumWorld::new(0, 2, 0);
+    let alone = &mut world.nodes[1].settings;
+    *alone = settings();
+    alone.founding_wait = ms(3000);
+    world.nodes[0].settings.bootstrap_servers = vec![address_of(0), address_of(1)];
+    world.start_all();
+    world.run(ms(10_000));
+    assert!(world.nodes[0].cluster_id.is_some());
+    assert_eq!(world.nodes[0].cluster_id, world.nodes[1].cluster_id);
+}
+
 /// The announcement of node 1, which leads `cluster`, to `voter`.
 fn announcement(cluster: &str, voter: ReplicaKey) -> Call {
     let partitions = [begin::PartitionData {
