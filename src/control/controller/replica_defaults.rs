@@ -16,7 +16,7 @@ use super::{Alteration, Answer, Decision};
 use crate::config::{BrokerSettings, Operation};
 use crate::metadata::{
     ELIGIBLE_LEADERS_VERSION, FeatureRanges, IN_SYNC_MIN_SETTING, Image, METADATA_VERSION,
-    MILLSTREAM_REPLICATION, MetadataRecord, metadata_level, resource_type,
+    MILLSTREAM_REPLICATION, MetadataRecord, OFFSETS_TOPIC, metadata_level, resource_type,
 };
 
 /// The most replicas that a topic gets unless an operator asks for more.
@@ -36,8 +36,8 @@ pub(super) struct ReplicaDefaults<'a> {
     possible: Option<usize>,
     /// Whether ordinary topics get `possible` replicas, instead of `default.replication.factor`.
     follows_brokers: bool,
-    /// Whether those topics get `min.insync.replicas` too.
-    sets_in_sync: bool,
+    /// The `min.insync.replicas` that those topics get too.
+    in_sync: Option<String>,
 }
 
 impl<'a> ReplicaDefaults<'a> {
@@ -46,10 +46,10 @@ impl<'a> ReplicaDefaults<'a> {
             image.is_member.then(|| Striping::new(image).brokers().clamp(1, DEFAULT_REPLICAS));
         let follows_brokers =
             !settings.is_set("default.replication.factor") && !has_fact(image, FROM_KAFKA);
-        let sets_in_sync = follows_brokers
-            && possible == Some(DEFAULT_REPLICAS)
-            && !is_in_sync_chosen(image, settings);
-        Self { settings, possible, follows_brokers, sets_in_sync }
+        let sets_in_sync =
+            follows_brokers && possible == Some(DEFAULT_REPLICAS) && !is_in_sync_stored(image);
+        let in_sync = sets_in_sync.then(|| in_sync_of_file(settings)).flatten();
+        Self { settings, possible, follows_brokers, in_sync }
     }
 
     /// For an internal topic, its configured replication factor, if any.
@@ -67,28 +67,42 @@ impl<'a> ReplicaDefaults<'a> {
 
     /// Completes the settings of a topic that has got its replicas from [`Self::factor`].
     pub(super) fn add_settings(&self, topic: &str, settings: &mut BTreeMap<String, String>) {
-        if self.sets_in_sync && self.internal(topic).is_none() {
-            settings.entry(IN_SYNC_MIN_SETTING.into()).or_insert_with(|| DEFAULT_IN_SYNC.into());
+        // The offsets of a transaction must be as safe as its records. The other internal topics
+        // have minimums of their own.
+        let follows_brokers =
+            self.internal(topic).is_none_or(|factor| topic == OFFSETS_TOPIC && factor.is_none());
+        if let Some(in_sync) = self.in_sync.as_ref().filter(|_| follows_brokers) {
+            settings.entry(IN_SYNC_MIN_SETTING.into()).or_insert_with(|| in_sync.clone());
         }
     }
 }
 
-/// Whether an operator has set `min.insync.replicas` for the cluster, for a broker, or in this
-/// node's file.
-fn is_in_sync_chosen(image: &Image, settings: &BrokerSettings) -> bool {
+/// The minimum to store unless this node's file asks for 1. A higher one of the file is stored too,
+/// since the 1 that the first controller has stored by default would override the file.
+fn in_sync_of_file(settings: &BrokerSettings) -> Option<String> {
+    let none = BTreeMap::new();
+    let of_file = settings.altered_fitting(&none, &none);
+    match of_file.is_set(IN_SYNC_MIN_SETTING) {
+        true => Some(of_file.topic_defaults.in_sync_replicas_min)
+            .filter(|it| *it > 1)
+            .map(|it| it.to_string()),
+        false => Some(DEFAULT_IN_SYNC.to_owned()),
+    }
+}
+
+/// Whether an operator has set `min.insync.replicas` for the cluster or for a broker.
+fn is_in_sync_stored(image: &Image) -> bool {
     let is_stored_by_default = |resource: &str, value: &str| {
         resource.is_empty()
             && value == "1"
             && image.feature_level(ELIGIBLE_LEADERS_VERSION) > 0
             && !has_fact(image, ONE_IN_SYNC_CHOSEN)
     };
-    let is_stored = image.resources(resource_type::BROKER).any(|resource| {
+    image.resources(resource_type::BROKER).any(|resource| {
         let stored = image.settings(resource_type::BROKER, resource);
         let value = stored.and_then(|it| it.get(IN_SYNC_MIN_SETTING));
         value.is_some_and(|value| !is_stored_by_default(resource, value))
-    });
-    let none = BTreeMap::new();
-    is_stored || settings.altered_fitting(&none, &none).is_set(IN_SYNC_MIN_SETTING)
+    })
 }
 
 fn has_fact(image: &Image, name: &str) -> bool {

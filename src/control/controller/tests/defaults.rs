@@ -64,7 +64,7 @@ fn a_new_topic_gets_a_replica_for_each_registered_broker_up_to_three() {
     let mut cluster = Cluster::of_brokers(3, 2, &[]);
     assert_eq!(cluster.replicas_of(plain("t")), "3/2");
     assert_eq!(cluster.topic("t").partitions[0].in_sync_replicas.len(), 3);
-    assert_eq!(cluster.replicas_of(plain(OFFSETS_TOPIC)), "3/-");
+    assert_eq!(cluster.replicas_of(plain(OFFSETS_TOPIC)), "3/2");
     let mut cluster = Cluster::of_brokers(3, 0, &[]);
     cluster.apply(vec![MetadataRecord::setting(
         resource_type::BROKER,
@@ -81,6 +81,7 @@ fn what_an_operator_has_set_wins_over_the_default_replicas() {
         ("default.replication.factor=1", "1/-"),
         ("default.replication.factor=3", "3/-"),
         ("min.insync.replicas=1", "3/-"),
+        ("min.insync.replicas=3", "3/3"),
     ] {
         assert_eq!(Cluster::of_brokers(3, 0, &[setting]).replicas_of(plain("t")), expected);
     }
