@@ -53,7 +53,8 @@ impl Security {
     /// that is only a controller, while it knows no broker.
     pub(crate) fn demands_logins(&self) -> Option<bool> {
         match self.has_own_logins || !self.of_file.listeners.is_empty() {
-            true => Some(self.has_own_logins),
+            // An alteration can require certificates.
+            true => Some(self.has_own_logins || self.settings().demands_logins()),
             false => self.of_brokers().map(|it| it.demands_logins),
         }
     }

@@ -173,6 +173,24 @@ fn a_renewed_certificate_is_taken_and_a_bad_one_stops_only_a_start() {
 }
 
 #[test]
+fn certificates_that_an_alteration_requires_close_the_metrics() {
+    let (folder, address, plain) = (Folder::temporary(), free_address(), free_address());
+    let settings = [
+        format!("listeners=PLAINTEXT://{plain},SSL://{}", free_address()),
+        format!("admin.listen={address}"),
+        format!("ssl.keystore.location={}", fixture("bag-attributes.pem")),
+        format!("ssl.truststore.location={}", fixture("ca.pem")),
+    ];
+    let _broker = start(&folder, &settings);
+    let status = || get(address, Some(&client(TRUST)), "/metrics", "host: localhost").unwrap().0;
+    assert_eq!(status(), 200);
+    let change = "listener.name.ssl.ssl.client.auth=required";
+    let set = ["configs", "set", "--broker", "1", change, "-b", &plain.to_string()];
+    assert!(millstream_testing::command::millstream(&set).status().unwrap().success());
+    eventually(status, |status| *status == 401);
+}
+
+#[test]
 fn the_console_does_not_lend_the_nodes_certificate() {
     for (setting, status) in [
         ("ssl.client.auth=required", 403),
