@@ -21,9 +21,8 @@ const PIECE_BYTES: u64 = 1 << 20;
 const OUTSIDE: u32 = 1;
 /// Retry delay after a failed read.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
-/// How often a read that finds a damaged batch is retried, since the batch may meanwhile be
-/// repaired from another replica.
-const REPAIR_WAITS_MAX: u8 = 3;
+const DAMAGED: &str = "a batch is damaged. Unless another replica repairs it, restore the segment, \
+                       or give its records up with coordinator.skip.damaged.enable=true";
 /// Interval at which a load polls for the high watermark to advance.
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -38,7 +37,6 @@ pub(super) struct Loading {
     parts: VecDeque<Part>,
     /// The data of the current read, as far as it has arrived.
     bytes: Vec<u8>,
-    repair_waits: u8,
     /// Topics deleted during the load.
     pub(super) deleted: Vec<String>,
     /// Producers whose markers were appended during the load, and whether they committed.
@@ -151,8 +149,8 @@ impl CoordinatorHost<'_> {
     pub(in crate::shard) fn batches_loaded(&mut self, now: Now, key: u64, read: LoadedBatches) {
         let Some(Wait::Load(id)) = self.coordinators.take_wait(key) else { return };
         if read.damaged > 0 {
-            if self.awaits_repair(id) {
-                return self.loading_failed(now, id, &"a batch is damaged");
+            if !self.view.settings.replication.skips_damaged_state {
+                return self.loading_failed(now, id, &DAMAGED);
             }
             self.records_ignored(id, format!("{} batches cannot be read", read.damaged));
         }
@@ -162,7 +160,7 @@ impl CoordinatorHost<'_> {
             return self.loading_failed(now, id, &"no batch where one should be");
         };
         let first = loading.next;
-        (loading.next, loading.repair_waits) = (next, 0);
+        loading.next = next;
         let machine = &mut coordinator.machine;
         let errors: Vec<_> =
             read.entries.iter().filter_map(|it| machine.replay(first, it).err()).collect();
@@ -173,13 +171,6 @@ impl CoordinatorHost<'_> {
             return self.loading_ended(now, id);
         }
         self.coordinators.to_load.push_back(id);
-    }
-
-    fn awaits_repair(&mut self, id: TopicPartition) -> bool {
-        let has_copies = self.view.image.partition(id).is_some_and(|it| it.replicas.len() > 1);
-        let Some(loading) = self.loading(id).filter(|_| has_copies) else { return false };
-        loading.repair_waits = loading.repair_waits.saturating_add(1);
-        loading.repair_waits <= REPAIR_WAITS_MAX
     }
 
     fn loading_ended(&mut self, now: Now, id: TopicPartition) {

@@ -33,6 +33,8 @@ pub struct ReplicationSettings {
     pub follower_rate: Option<u64>,
     /// Whether replicas on a slow disk give way to their peers.
     pub slow_gives_way: bool,
+    /// Whether coordinators load their state without the batches that are damaged.
+    pub skips_damaged_state: bool,
     pub scrub_bytes_per_second: u64,
     pub scrub_interval: Duration,
 }
@@ -74,6 +76,7 @@ pub(super) fn read(
         follower_rate: rate("follower.replication.throttled.rate")?,
         connections: reader.whole("replica.fetch.connections")?,
         slow_gives_way: reader.boolean("replica.slow.give.way.enable")?,
+        skips_damaged_state: reader.boolean("coordinator.skip.damaged.enable")?,
         scrub_bytes_per_second: reader.whole("scrub.bytes.per.second")?,
         scrub_interval: millis("scrub.interval.ms")?,
     })

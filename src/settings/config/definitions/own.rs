@@ -110,6 +110,9 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
     row("replica.fetch.connections", Int, Some("8"), between(1, 1024), ReadOnly, Effective,
         "The number of connections to each leader that the cores of a follower share; it opens \
          more only while those are saturated."),
+    row("coordinator.skip.damaged.enable", Boolean, Some("false"), Any, ClusterWide, Effective,
+        "Whether coordinators skip damaged batches of their logs, which can set committed offsets \
+         back and tear transactions."),
     row("replica.slow.give.way.enable", Boolean, Some("true"), Any, ClusterWide, Effective,
         "Whether a replica whose disk is much slower than those of its peers hands over its \
          leadership and leaves the in-sync replicas until the disk has recovered."),
