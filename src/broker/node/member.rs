@@ -399,6 +399,11 @@ impl Membership {
         }
     }
 
+    /// Records that the new leaders have all records of one of the shards.
+    pub fn shard_handed_over(&mut self, now: Now) {
+        self.lifecycle.shard_handed_over(now.instant);
+    }
+
     pub fn answered(&mut self, now: Now, node: &NodeParts<'_>, result: CallResult<'_>) {
         let notice = self.lifecycle.answered(now.instant, result, node.loader.image());
         self.outputs.extend(notice.map(|notice| match notice {
@@ -415,7 +420,7 @@ impl Membership {
         match self.stage {
             MemberStage::Serving if hands_over => {
                 self.stage = MemberStage::HandingOver;
-                self.lifecycle.begin_shutdown(now.instant);
+                self.lifecycle.begin_shutdown(now.instant, node.view.shards);
             }
             MemberStage::Starting | MemberStage::Serving => self.leave_quorum(now, node),
             MemberStage::HandingOver | MemberStage::Leaving => {}

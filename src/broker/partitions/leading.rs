@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::follower_session::FollowerSessions;
+use super::predecessor::AwaitedSuccessors;
 use super::questions::{Answer, AskError, FollowerRead};
 use super::serving::{bounds, check_epoch, check_last_fetched};
 use super::{PartitionService, Partitions};
@@ -48,6 +49,7 @@ pub struct Leading {
     pub moves: MoveThrottle,
     pub space: SpaceWatch,
     pub disks: DiskWatch,
+    pub successors: AwaitedSuccessors,
     /// Wake-ups for the shard to deliver.
     pub wakes: Vec<FollowerWake>,
     pub answers: Vec<(Reply, Answer)>,
@@ -244,7 +246,7 @@ impl Partitions<'_> {
     ) -> Option<Answer> {
         let follower = match self.check_follower(slot, read) {
             Ok(follower) => follower,
-            Err(error) => return Some(Answer::Read(Err(error))),
+            Err(error) => return self.read_for_successor(slot, read, reply, error),
         };
         let id = self.store.partition(slot).id;
         let (is_awaited, is_throttled) = self
@@ -268,17 +270,30 @@ impl Partitions<'_> {
         {
             return Some(self.watch_for_follower(slot, read, reply));
         }
+        if read.waits_for_more {
+            self.watch_for_follower(slot, read, reply);
+        }
+        self.leading.throttled_reads.extend(is_throttled.then_some((reply, is_awaited)));
+        self.leading.move_reads.extend(is_move_paused.map(|_| (reply, replica)));
+        self.read_to_end(slot, read, reply)
+    }
+
+    /// Reads from a follower's position on, also beyond the high watermark.
+    #[inline]
+    pub(super) fn read_to_end(
+        &mut self,
+        slot: u32,
+        read: &FollowerRead,
+        reply: Reply,
+    ) -> Option<Answer> {
+        let partition = self.store.partition(slot);
+        let (id, offset, end) = (partition.id, read.position.offset, partition.end());
         let limits = ReadLimits {
             offset,
             end: ReadEnd { offset: end.offset, place: Some(end.place) },
             bytes_max: partition.log.whole_batches_in_tail(offset, read.bytes_max),
             first_whole: true,
         };
-        if read.waits_for_more {
-            self.watch_for_follower(slot, read, reply);
-        }
-        self.leading.throttled_reads.extend(is_throttled.then_some((reply, is_awaited)));
-        self.leading.move_reads.extend(is_move_paused.map(|_| (reply, replica)));
         match self.store.read(slot, limits, reply) {
             ReadOutcome::Done(answer) => self.read_ended(id, reply, answer),
             ReadOutcome::Pending => None,

@@ -14,6 +14,7 @@ mod job;
 mod leading;
 mod lending;
 mod outbound;
+mod predecessor;
 mod questions;
 mod schema_check;
 mod serving;

@@ -190,6 +190,10 @@ impl ReplicaFetcher {
         }
     }
 
+    pub fn is_paused(&self, id: TopicPartition) -> bool {
+        self.partitions.get(&id).is_some_and(|it| matches!(it.step, FollowerStep::PauseUntil(_)))
+    }
+
     pub fn has_fetched(&self, id: TopicPartition) -> bool {
         self.partitions.get(&id).is_some_and(|it| it.has_fetched)
     }

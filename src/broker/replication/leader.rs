@@ -220,6 +220,11 @@ impl Leadership {
         self.followers.iter().any(|it| it.id.node == node)
     }
 
+    /// Whether the follower's last fetch showed that it has the records before `end`.
+    pub fn has_reached(&self, node: NodeId, end: Offset) -> bool {
+        self.followers.iter().any(|it| it.id.node == node && it.log_end >= Some(end))
+    }
+
     pub fn is_in_sync(&self, node: NodeId) -> bool {
         self.followers.iter().any(|it| it.id.node == node && it.is_in_sync)
     }
@@ -534,10 +539,12 @@ impl Leadership {
         self.drop_full_followers(facts);
     }
 
-    /// Proposes the unchanged ISR after an unclean election. The controller treats the partition as
-    /// recovering until the leader sends a proposal (KIP-704).
-    pub fn report_recovery(&mut self, image: &Image, state: &PartitionState) {
-        if state.is_recovering && state.partition_epoch == self.partition_epoch {
+    /// Proposes the unchanged ISR if the controller waits for this leader to begin: to end the
+    /// recovery after an unclean election (KIP-704), or to remove the predecessor's replica.
+    pub fn report_start(&mut self, image: &Image, state: &PartitionState) {
+        let may_remove = !state.removing_replicas.is_empty()
+            && state.adding_replicas.iter().all(|it| state.in_sync_replicas.contains(it));
+        if (state.is_recovering || may_remove) && state.partition_epoch == self.partition_epoch {
             self.propose(image, |it| it.is_in_sync);
         }
     }

@@ -11,6 +11,7 @@ mod move_throttle;
 mod relay;
 mod requests;
 mod space;
+mod succession;
 #[cfg(test)]
 mod tests;
 mod throttle;
@@ -35,6 +36,7 @@ pub use self::relay::{
 };
 pub use self::requests::{copied_batches, fetch_copy};
 pub use self::space::SpaceWatch;
+pub use self::succession::{Successions, awaits_predecessor};
 pub use self::throttle::ReplicationThrottle;
 
 /// Identifies one incarnation of a follower.

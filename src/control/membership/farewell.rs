@@ -1,4 +1,5 @@
-//! Keeps a stopping broker in the Metadata responses until transactional clients have left it.
+//! Keeps a stopping broker until new leaders have copied its records, and transactional clients
+//! have left it.
 //!
 //! librdkafka remembers a group's coordinator until that broker answers `NOT_COORDINATOR`. If the
 //! broker leaves the Metadata responses first, `send_offsets_to_transaction` hangs for ever. Such a
@@ -6,7 +7,8 @@
 //!
 //! The controller fences a broker in the response that lets it exit. So the broker asks once, which
 //! moves its leaderships away, and then sends ordinary heartbeats until the farewell is over. That
-//! needs nothing new of the controller. A Kafka controller lets the broker exit all the same.
+//! needs nothing new of the controller. A Kafka controller fences the broker all the same, which
+//! then stays only for the new leaders.
 
 use core::time::Duration;
 
@@ -15,10 +17,14 @@ use crate::types::{Instant, NodeId};
 
 /// Clients count as present for this long after the last offsets in a transaction.
 const CLIENTS_PRESENT_FOR: Duration = Duration::from_secs(15);
+/// A new leader copies from its predecessor for at most this long.
+const SUCCESSORS_WAIT_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct Farewell {
-    /// How long the broker stays after its handover.
+    /// The shards whose records new leaders may still need.
+    awaited_shards: u16,
+    /// How long the broker stays for its clients after its handover.
     length: Duration,
     /// When this broker last took offsets in a transaction, as a group's coordinator.
     used_at: Option<Instant>,
@@ -33,13 +39,28 @@ impl Farewell {
         (self.used_at, self.length) = (Some(now), length);
     }
 
+    pub(super) fn await_shards(&mut self, shards: u16) {
+        self.awaited_shards = shards;
+    }
+
+    /// Returns whether that was the last one.
+    pub(super) fn shard_handed_over(&mut self) -> bool {
+        self.awaited_shards = self.awaited_shards.saturating_sub(1);
+        self.awaited_shards == 0
+    }
+
+    /// Until when the broker stays although the controller lets it exit, as Kafka's does.
+    pub(super) fn successors_deadline(&self) -> Option<Instant> {
+        self.begun_at.filter(|_| self.awaited_shards > 0).map(|at| at.after(SUCCESSORS_WAIT_MAX))
+    }
+
     pub(super) fn handover_confirmed(&mut self) {
         self.is_handover_confirmed = true;
     }
 
     /// The time by which the farewell prolongs the shutdown at most.
     pub(super) fn delay(&self) -> Duration {
-        self.begun_at.map_or(Duration::ZERO, |_| self.length)
+        self.begun_at.map_or(Duration::ZERO, |_| self.length.max(SUCCESSORS_WAIT_MAX))
     }
 
     /// Whether the broker, which has been stopping since `stop`, should not ask to exit now.
@@ -51,7 +72,12 @@ impl Farewell {
         cluster: &Image,
     ) -> bool {
         let has_clients = self.used_at.is_some_and(|at| stop <= at.after(CLIENTS_PRESENT_FOR));
-        let Some(broker) = cluster.brokers.get(&own).filter(|it| has_clients && !it.is_fenced)
+        // New leaders exist only once the controller has moved leaderships.
+        let has_successors = self.awaited_shards > 0 && self.is_handover_confirmed;
+        let lengths = [(has_clients, self.length), (has_successors, SUCCESSORS_WAIT_MAX)];
+        let length = lengths.into_iter().filter(|(applies, _)| *applies).map(|(_, it)| it).max();
+        let Some((broker, length)) =
+            cluster.brokers.get(&own).filter(|it| !it.is_fenced).zip(length)
         else {
             return false;
         };
@@ -65,6 +91,6 @@ impl Farewell {
             self.begun_at = None;
             return false;
         }
-        now < self.begun_at.get_or_insert(now).after(self.length)
+        now < self.begun_at.get_or_insert(now).after(length)
     }
 }

@@ -238,7 +238,7 @@ fn a_broker_stays_fenced_until_it_has_applied_its_registration() {
     assert_eq!(heartbeat(next_call(it, 1, 41)), (40, false, false));
     answer(it, 2, &BrokerHeartbeatResponse { is_fenced: false, ..Default::default() });
     assert_eq!(it.session_until(Offset::new(41)), second(10), "counted from the request");
-    it.begin_shutdown(second(2));
+    it.begin_shutdown(second(2), 0);
     assert_eq!(heartbeat(next_call(it, 2, 41)), (40, false, true));
     assert_eq!(it.shutdown_deadline(), Some(second(5)));
     answer(it, 2, &BrokerHeartbeatResponse { should_shut_down: true, ..Default::default() });
@@ -326,7 +326,7 @@ fn exit_second(used_at: Option<u64>, leader: i32, other: &Broker) -> u64 {
     next_call(it, 0, 0).unwrap();
     answer(it, 0, &BrokerRegistrationResponse::default());
     used_at.into_iter().for_each(|at| it.coordinator_used(second(at), Duration::from_secs(5)));
-    it.begin_shutdown(second(100));
+    it.begin_shutdown(second(100), 0);
     let (mut leads, applied) = (leader == OWN.get(), Offset::new(41));
     let facts =
         NodeFacts { cluster, local: None, applied, is_stalled: false, is_cordoned: &|_| false };
@@ -340,6 +340,29 @@ fn exit_second(used_at: Option<u64>, leader: i32, other: &Broker) -> u64 {
         should_shut_down
     });
     exit.unwrap()
+}
+
+#[test]
+fn a_stopping_leader_stays_for_its_successors_although_kafka_lets_it_exit() {
+    let it = &mut lifecycle();
+    let other = MetadataRecord::Broker(Broker { id: NodeId::new(2), ..Broker::default() });
+    let cluster = &with(&cluster(TOPIC, &[1], &[1]), vec![other]);
+    next_call(it, 0, 0).unwrap();
+    answer(it, 0, &BrokerRegistrationResponse::default());
+    it.begin_shutdown(second(100), 2);
+    let applied = Offset::new(41);
+    let facts =
+        NodeFacts { cluster, local: None, applied, is_stalled: false, is_cordoned: &|_| false };
+    for (seconds, should_shut_down) in [(100, false), (101, true)] {
+        let call = it.next_call(second(seconds), &facts).unwrap();
+        let request = BrokerHeartbeatRequest::decode(call.newest().1, call.newest().0).unwrap();
+        assert_eq!(request.want_shut_down, seconds == 100);
+        answer(it, seconds, &BrokerHeartbeatResponse { should_shut_down, ..Default::default() });
+    }
+    it.shard_handed_over(second(102));
+    assert_eq!(it.shutdown_deadline(), Some(second(106)));
+    it.shard_handed_over(second(102));
+    assert!(it.shutdown_deadline() <= Some(second(102)));
 }
 
 #[test]

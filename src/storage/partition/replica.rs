@@ -53,6 +53,8 @@ pub struct Replica {
     pub is_current: bool,
     /// Set once the replica has been in sync with a leader since startup.
     pub was_in_sync: bool,
+    /// The leader that this replica follows, with its epoch, until that has no more records for it.
+    pub followed: Option<(NodeId, LeaderEpoch)>,
     /// The last leader epoch without a leader in which the log was reported to the controller.
     pub reported_in: Option<LeaderEpoch>,
     /// Set if the replica's log directory is full. A leader then hands the partition over, and a

@@ -5,7 +5,7 @@ mod backup;
 mod commands;
 mod port;
 mod topic;
-mod validation;
+pub(crate) mod validation;
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};

@@ -200,11 +200,11 @@ impl FollowerFetch {
                 Ok(bounds)
             }
             // The leader epoch rose while the disk read was in flight, so the follower's epoch is
-            // stale.
+            // stale. It has to ask again: as the new leader, it would take a fence for the log's end.
             Answer::Read(Ok(read))
                 if (0..read.bounds.leader_epoch.get()).contains(&position.leader_epoch.get()) =>
             {
-                Err(Unread::Refused(ask_error_code(AskError::FencedLeaderEpoch)))
+                Err(Unread::Refused(ask_error_code(AskError::UnknownLeaderEpoch)))
             }
             Answer::Read(Ok(read)) => {
                 self.is_urgent |= position.offset < read.newest_segment;

@@ -203,7 +203,7 @@ fn a_leader_reports_its_recovery_once() {
     let (mut led, state) =
         (Led::new(&[1]), PartitionState { is_recovering: true, ..state(0, &[1]) });
     for expected in [Some(vec![1]), None] {
-        led.with(|it, facts| it.report_recovery(facts.image, &state));
+        led.with(|it, facts| it.report_start(facts.image, &state));
         assert_eq!(led.proposed(), expected);
         led.answer(ErrorCode::None, &[1]);
     }

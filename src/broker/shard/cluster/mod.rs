@@ -14,7 +14,7 @@ pub(super) use self::forwarding::Errands;
 use self::forwarding::{ErrandHost, ErrandResult};
 pub(super) use self::listener::ControllerListener;
 use super::replica_host::{self, DiskHost, MirrorHost, ReplicaHost, Roles};
-use super::{ReplicationInput, Shard};
+use super::{Message, ReplicationInput, Shard};
 use crate::gate::Asked;
 use crate::peers::{DelegationMessage, Lane, NameLookup};
 use crate::protocol::CallFailure;
@@ -166,6 +166,7 @@ impl Shard {
             let Self { following, view, service, effects, .. } = self;
             Roles { following, view, service }.review_space(now, effects);
         }
+        self.tick_successions(now);
         self.disk_host().tick(now);
         if self.service.leading().next_check <= now.instant {
             replica_host::check_followers(now, &self.view, &mut self.service, &self.connections);
@@ -180,6 +181,17 @@ impl Shard {
             }
         }
         self.replica_host().tick(now);
+        if self.roles().take_release() {
+            self.effects.send(ShardId::FIRST, Message::HandedOver);
+        }
+    }
+
+    fn tick_successions(&mut self, now: Now) {
+        let topics = self.roles().end_successions(now);
+        if !topics.is_empty() {
+            self.with_tiering(now, |host| host.topics_changed(&topics));
+            self.with_mirroring(now, |host| host.metadata_changed(&topics));
+        }
     }
 
     pub(super) fn replication(&mut self, now: Now, id: TopicPartition, input: ReplicationInput) {

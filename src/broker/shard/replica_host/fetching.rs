@@ -165,6 +165,9 @@ impl ReplicaHost<'_> {
     }
 
     fn call_failed(&mut self, now: Now, link: FetchLink, why: &dyn Display) {
+        if self.view.image.brokers.get(&link.leader).is_none_or(|it| it.is_fenced) {
+            self.following.give_up_predecessor(now.instant, link.leader);
+        }
         let pause_max = self.view.settings.replication.fetch_backoff;
         if link.fetcher(self.following).is_some_and(|it| it.failed(now.instant, pause_max)) {
             let problem = format!("cannot replicate from node {}: {why}", link.leader);

@@ -14,7 +14,7 @@ use crate::protocol::ErrorCode;
 use crate::replication::{
     AwaitedAppend, ExtraConnection, FetchRelay, FetchedOffsets, FollowerLog, FollowerStep,
     LogRepair, LogReports, MoveThrottle, OffsetLookup, ReplicaFetcher, ReplicationFigures,
-    ReplicationThrottle, ReturningReplica, UnfitBatch,
+    ReplicationThrottle, ReturningReplica, Successions, UnfitBatch,
 };
 use crate::shard::Effects;
 use crate::store::Store;
@@ -31,6 +31,8 @@ const ASIDE_PAUSE_MAX: Duration = Duration::from_millis(250);
 /// How long a witness keeps records that it does not know as committed, if the controller does not
 /// react. An earlier release never does.
 const OBJECTION_MAX: Duration = Duration::from_secs(10);
+/// Longest pause of an elected replica whose predecessor has not heard of the election.
+const SUCCESSOR_PAUSE_MAX: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Following {
@@ -42,6 +44,7 @@ pub(in crate::shard) struct Following {
     pub(super) throttle: ReplicationThrottle,
     pub(super) moves: MoveThrottle,
     pub(super) reports: LogReports,
+    pub(super) successions: Successions,
     pub(in crate::shard) bytes_in: u64,
     pub(super) last_token: u64,
     /// Follows other clusters.
@@ -63,8 +66,32 @@ impl Following {
         self.fetchers.entry(leader.0).or_default().follow(now, id, leader.1);
     }
 
+    /// Lets an elected replica copy from its predecessor, at once. It may have come from another shard.
+    pub(super) fn succeed(
+        &mut self,
+        now: Instant,
+        id: TopicPartition,
+        predecessor: (NodeId, LeaderEpoch),
+    ) {
+        let is_paused = self.fetchers.get(&predecessor.0).is_some_and(|it| it.is_paused(id));
+        if self.leader_of(id) != Some(predecessor) || is_paused {
+            self.follow(now, id, predecessor);
+        }
+        self.successions.begin(now, id);
+    }
+
+    /// Ends the waits of elected replicas for a predecessor that has exited.
+    pub(super) fn give_up_predecessor(&mut self, now: Instant, predecessor: NodeId) {
+        for id in Vec::from_iter(self.successions.partitions()) {
+            if self.leader_of(id).is_some_and(|(leader, _)| leader == predecessor) {
+                self.successions.end(now, id);
+            }
+        }
+    }
+
     pub(super) fn unfollow(&mut self, id: TopicPartition) {
         if let Some((leader, _)) = self.leaders.remove(&id) {
+            self.successions.cancel(id);
             self.fetchers.get_mut(&leader).expect("it has a partition").unfollow(id);
         }
     }
@@ -140,6 +167,7 @@ pub(super) struct FetcherHost<'a> {
     throttle: &'a mut ReplicationThrottle,
     moves: &'a mut MoveThrottle,
     reports: &'a mut LogReports,
+    successions: &'a mut Successions,
     bytes_in: &'a mut u64,
     view: &'a ShardView,
     service: &'a mut PartitionService,
@@ -148,7 +176,8 @@ pub(super) struct FetcherHost<'a> {
 
 impl ReplicaHost<'_> {
     pub(super) fn fetcher_host(&mut self, now: Now, leader: NodeId) -> Option<FetcherHost<'_>> {
-        let Following { fetchers, throttle, moves, reports, bytes_in, .. } = &mut *self.following;
+        let Following { fetchers, throttle, moves, reports, successions, bytes_in, .. } =
+            &mut *self.following;
         let fetcher = fetchers.get_mut(&leader)?;
         let Self { view, service, effects, .. } = self;
         Some(FetcherHost {
@@ -158,6 +187,7 @@ impl ReplicaHost<'_> {
             throttle,
             moves,
             reports,
+            successions,
             bytes_in,
             view,
             service,
@@ -300,6 +330,8 @@ impl FetcherHost<'_> {
     ) {
         let Some(slot) = self.slot(id) else { return };
         match ErrorCode::from_code(data.error_code) {
+            _ if self.successions.contains(id) && !self.predecessor_answered(id, data, records) => {
+            }
             // Ignore this response's high watermark, since the logs diverge (KAFKA-14704).
             Some(ErrorCode::None) if let Some((epoch, end)) = data.diverging => {
                 let lacked = self.log(slot).divergence(epoch, end).max(data.log_start);
@@ -317,12 +349,40 @@ impl FetcherHost<'_> {
             Some(ErrorCode::OffsetOutOfRange) => {
                 self.fetcher.set_step(id, FollowerStep::LookUp(OffsetLookup::LogStart));
             }
-            Some(ErrorCode::FencedLeaderEpoch) => self.fetcher.set_step(id, FollowerStep::Rest),
+            Some(ErrorCode::FencedLeaderEpoch) => {
+                self.service.partition_mut(slot).replica.followed = None;
+                self.fetcher.set_step(id, FollowerStep::Rest);
+            }
             Some(ErrorCode::OffsetMovedToTieredStorage) => {
                 self.back_off(id, &"its records are in Kafka's tiered storage");
             }
             _ => self.back_off(id, &error_name(data.error_code)),
         }
+    }
+
+    /// Returns whether an elected replica should append the records of this response. It never cuts
+    /// its log for its predecessor.
+    #[cold]
+    fn predecessor_answered(
+        &mut self,
+        id: TopicPartition,
+        data: &FetchedOffsets,
+        records: &[u8],
+    ) -> bool {
+        let now = self.now.instant;
+        let code = ErrorCode::from_code(data.error_code).filter(|_| data.diverging.is_none());
+        match code {
+            Some(ErrorCode::None) if records.is_empty() => {}
+            Some(ErrorCode::None) => self.successions.progressed(now, id),
+            Some(ErrorCode::UnknownLeaderEpoch) => {
+                _ = self.fetcher.back_off(now, id, SUCCESSOR_PAUSE_MAX)
+            }
+            _ => {
+                self.successions.end(now, id);
+                self.fetcher.set_step(id, FollowerStep::Rest);
+            }
+        }
+        code == Some(ErrorCode::None)
     }
 
     fn append(
@@ -391,7 +451,8 @@ impl FetcherHost<'_> {
         let log = self.log(slot);
         let (is_unconfirmed, end) = (log.is_unconfirmed(leader_start), log.end);
         match self.service.partition(slot).settings.tiering.is_on() {
-            _ if !is_unconfirmed => return false,
+            // An elected replica has all committed records, and needs their producers.
+            _ if !is_unconfirmed || self.successions.contains(id) => return false,
             // An electable replica has all committed records, so these are the uploaded ones.
             true if self.is_electable(id) => return false,
             // The leader's start has moved since the lookup.
@@ -439,6 +500,9 @@ impl FetcherHost<'_> {
         offset: Option<Offset>,
     ) {
         let Some(slot) = self.slot(id) else { return };
+        if self.successions.contains(id) {
+            return self.successions.end(self.now.instant, id);
+        }
         let end = self.log(slot).end;
         if let Some(start) = offset.filter(|it| lookup == OffsetLookup::LogStart && *it <= end)
             && self.looks_before_fetching(id, slot)

@@ -59,6 +59,7 @@ pub(super) fn deadline(
     let others = [
         following.deadline(),
         following.reports.deadline(),
+        following.successions.deadline(),
         service.store().scrubbing_deadline(),
         usage::deadline(view, service.leading()),
         service.leading().disks.meter.deadline(),

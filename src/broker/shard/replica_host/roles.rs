@@ -1,12 +1,12 @@
 //! Makes each replica a leader or a follower according to the image.
 
 use super::Following;
-use crate::metadata::{NO_LEADER, PartitionState};
+use crate::metadata::{MILLSTREAM_LOG_REPORTS, NO_LEADER, PartitionState};
 use crate::partitions::{PartitionService, ShardView};
 use crate::planted::{Bug, planted};
-use crate::replication::{LeaderPolicy, Leadership};
+use crate::replication::{LeaderPolicy, Leadership, awaits_predecessor};
 use crate::shard::images::partitions_of;
-use crate::types::{Now, TopicPartition, Uuid};
+use crate::types::{LeaderEpoch, NodeId, Now, TopicPartition, Uuid};
 
 /// The shard state needed to make a replica a leader or a follower.
 pub(in crate::shard) struct Roles<'a> {
@@ -54,9 +54,70 @@ impl Roles<'_> {
             // of tiered storage calls this method again.
             self.give_up(id);
             self.service.store_mut().resign(slot, now);
+        } else if let Some(predecessor) = self.predecessor(slot, state) {
+            self.following.succeed(now.instant, id, predecessor);
         } else {
             self.lead(now, slot, id, state);
         }
+    }
+
+    /// The running leader from which an elected replica still copies records of `acks=1`.
+    fn predecessor(&self, slot: u32, state: &PartitionState) -> Option<(NodeId, LeaderEpoch)> {
+        let partition = self.service.partition(slot);
+        partition.replica.followed.filter(|followed| {
+            !partition.settings.is_internal
+                && !partition.replica.lacks_space
+                && awaits_predecessor(&self.view.image, state, *followed)
+        })
+    }
+
+    /// Lets the replicas lead that no longer wait for their predecessors. Returns their topics.
+    pub(in crate::shard) fn end_successions(&mut self, now: Now) -> Vec<Uuid> {
+        let mut topics = Vec::new();
+        while let Some(id) = self.following.successions.next_ended(now.instant) {
+            self.following.unfollow(id);
+            let Some(slot) = self.service.store().slot(id) else { continue };
+            self.service.partition_mut(slot).replica.followed = None;
+            self.take(now, id);
+            topics.push(id.topic);
+        }
+        topics.sort_unstable();
+        topics.dedup();
+        topics
+    }
+
+    /// Returns true once, when a stopping broker's shard leads nothing and no new leader needs it.
+    pub(in crate::shard) fn take_release(&mut self) -> bool {
+        let leading = self.service.leading();
+        let store = self.service.store();
+        // After a further election, or without the replica, nobody will come.
+        let is_awaited = |(id, epoch): (&TopicPartition, &LeaderEpoch)| {
+            store.slot(*id).is_some_and(|slot| store.partition(slot).leader_epoch == *epoch)
+        };
+        let is_released = leading.leaderships.by_partition.is_empty()
+            && !leading.successors.has_reported
+            && self.is_shutting_down()
+            && !leading.successors.partitions.iter().any(is_awaited);
+        self.service.leading_mut().successors.has_reported |= is_released;
+        is_released
+    }
+
+    fn is_shutting_down(&self) -> bool {
+        let own = self.view.image.brokers.get(&self.view.identity.node);
+        own.is_some_and(|it| it.is_shutting_down)
+    }
+
+    /// Notes whether the broker has to stay for the successor of a leadership that is about to end.
+    fn note_successor(&mut self, slot: u32, id: TopicPartition, successor: NodeId) {
+        let partition = self.service.partition(slot);
+        let leadership = self.service.leading().leaderships.by_partition.get(&id);
+        let broker = self.view.image.brokers.get(&successor);
+        let is_awaited = self.is_shutting_down()
+            && !partition.settings.is_internal
+            && leadership.is_some_and(|it| !it.has_reached(successor, partition.end().offset))
+            && broker.is_some_and(|it| it.features.contains_key(MILLSTREAM_LOG_REPORTS));
+        let awaited = is_awaited.then_some((id, partition.leader_epoch));
+        self.service.leading_mut().successors.partitions.extend(awaited);
     }
 
     /// Stops leading or following a partition. Does not change the store.
@@ -82,6 +143,7 @@ impl Roles<'_> {
         let leaderships = &mut self.service.leading_mut().leaderships;
         if leaderships.by_partition.get(&id).is_none_or(|it| it.epoch != state.leader_epoch) {
             self.give_up(id);
+            self.service.partition_mut(slot).replica.followed = None;
             // If this broker is re-elected, its log is unchanged, so pending appends may go on. For
             // an internal topic, fail them anyway: the coordinator reloads, and would miss appends
             // that are still queued.
@@ -103,15 +165,14 @@ impl Roles<'_> {
         };
         self.service.at(now, self.view).with_leadership(id, |leadership, facts| {
             leadership.policy = policy;
-            leadership.report_recovery(facts.image, state);
+            leadership.report_start(facts.image, state);
         });
         self.service.at(now, self.view).review_disks(id);
     }
 
     fn follow(&mut self, now: Now, slot: u32, id: TopicPartition, state: &PartitionState) {
         let own = self.view.identity.node;
-        let is_leaving = !state.in_sync_replicas.contains(&own)
-            && self.view.image.brokers.get(&own).is_some_and(|it| it.is_shutting_down);
+        let is_leaving = !state.in_sync_replicas.contains(&own) && self.is_shutting_down();
         let leader =
             (state.leader.get() >= 0 && !is_leaving).then_some((state.leader, state.leader_epoch));
         if state.leader == NO_LEADER && state.replicas.len() > 1 {
@@ -120,8 +181,12 @@ impl Roles<'_> {
         if leader.is_some() && self.following.leader_of(id) == leader {
             return;
         }
+        if self.service.store().leads(slot) {
+            self.note_successor(slot, id, state.leader);
+        }
         self.give_up(id);
         self.service.store_mut().resign(slot, now);
+        self.service.partition_mut(slot).replica.followed = leader;
         let partition = self.service.partition(slot);
         let high_watermark = partition.high_watermark().offset;
         if planted(Bug::TruncateToHighWatermark) && high_watermark < partition.end().offset {

@@ -31,6 +31,8 @@ pub(super) struct PartitionRules<'a> {
     tracks_eligible: bool,
     /// A broker that has restarted and may have lost committed records.
     pub(super) lossy: Option<NodeId>,
+    /// Set for a change that the leader has proposed, which shows that it has begun to lead.
+    pub(super) is_proposed: bool,
     /// The logs to elect by. Without them, an election that needs them leaves the partition without
     /// a leader, for `comparison.rs` to finish.
     pub(super) logs: Option<&'a ReportedLogs<'a>>,
@@ -76,7 +78,7 @@ impl<'a> PartitionRules<'a> {
             ..defaults
         };
         let tracks_eligible = image.feature_level(ELIGIBLE_LEADERS_VERSION) > 0;
-        Self { image, settings, tracks_eligible, lossy: None, logs: None }
+        Self { image, settings, tracks_eligible, lossy: None, is_proposed: false, logs: None }
     }
 
     /// Whether a replica may lead and be in sync.
@@ -160,7 +162,7 @@ impl<'a> PartitionRules<'a> {
                     && !before.in_sync_replicas.contains(replica)
         };
         next.in_sync_replicas = next.in_sync_replicas.iter().copied().filter(is_kept).collect();
-        self.end_reassignment(&mut next);
+        self.end_reassignment(before, &mut next);
         self.note_eligible(before, &mut next);
         let mut witnesses = before.witnesses().to_vec();
         self.elect(before, &mut next, &mut witnesses);
@@ -186,11 +188,11 @@ impl<'a> PartitionRules<'a> {
         self.settings.in_sync_min.min(replicas.len())
     }
 
-    /// Drops the old replicas once the new ones are in sync. Unlike Kafka, also waits until
+    /// Whether the new replicas of a reassignment are in sync. Unlike Kafka, also waits until
     /// `min.insync.replicas` of the remaining replicas are in sync.
-    fn end_reassignment(&self, state: &mut PartitionState) {
+    fn may_end_reassignment(&self, state: &PartitionState) -> bool {
         if !state.is_reassigning() {
-            return;
+            return false;
         }
         let target = without(&state.replicas, &state.removing_replicas);
         let in_sync = without(&state.in_sync_replicas, &state.removing_replicas);
@@ -198,7 +200,34 @@ impl<'a> PartitionRules<'a> {
         let awaited = if shrinks { &target } else { &state.adding_replicas };
         let is_ready =
             contains_all(&in_sync, awaited) && in_sync.len() >= self.in_sync_min(&target);
-        if !target.is_empty() && (is_ready || planted(Bug::ControllerEndsReassignmentEarly)) {
+        !target.is_empty() && (is_ready || planted(Bug::ControllerEndsReassignmentEarly))
+    }
+
+    /// Drops the old replicas once the new ones are in sync.
+    ///
+    /// A leader among them first loses only its leadership, so that its successor can still copy
+    /// records of `acks=1` from it. The successor's first proposal then ends the reassignment.
+    fn end_reassignment(&self, before: &PartitionState, state: &mut PartitionState) {
+        if !self.may_end_reassignment(state) {
+            return;
+        }
+        let target = without(&state.replicas, &state.removing_replicas);
+        let in_sync = without(&state.in_sync_replicas, &state.removing_replicas);
+        let has_leader = state.in_sync_replicas.contains(&state.leader);
+        if has_leader && !target.contains(&state.leader) {
+            let successor = choose_leader(self.image, self.online(state, &in_sync).into_iter());
+            if let Some(successor) = successor.filter(|it| self.reports_logs(*it)) {
+                state.leader = successor;
+                return;
+            }
+        }
+        let has_predecessor = in_sync.len() < state.in_sync_replicas.len();
+        let awaits_successor = has_leader
+            && has_predecessor
+            && !self.is_proposed
+            && self.reports_logs(state.leader)
+            && self.may_end_reassignment(before);
+        if !awaits_successor {
             self.set_replicas(state, target);
             state.adding_replicas.clear();
         }

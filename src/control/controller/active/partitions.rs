@@ -122,14 +122,14 @@ impl ActiveController {
     ///
     /// # Errors
     ///
-    /// The proposal is stale or invalid, and nothing has changed. The exception is
+    /// The proposal is stale or invalid, and the replicas are unchanged. The exception is
     /// [`ControlError::NewLeaderElected`], which means that the change was applied.
     pub fn alter_in_sync(
         &mut self,
         id: TopicPartition,
         proposal: &InSyncProposal,
     ) -> Result<&PartitionState, ControlError> {
-        let (rules, state) = self.partition(id)?;
+        let (mut rules, state) = self.partition(id)?;
         let in_sync_replicas: Vec<NodeId> = proposal.members.iter().map(|(id, _)| *id).collect();
         proposal.check(state, &in_sync_replicas)?;
         for (member, epoch) in &proposal.members {
@@ -138,6 +138,11 @@ impl ActiveController {
                 || planted(Bug::ControllerIgnoresReplicaEpoch);
             let is_online = rules.is_online(state, *member) || planted(Bug::ControllerAdmitsFenced);
             if !is_current || !is_online {
+                // The leader will stop waiting for a new member. An earlier copy of its request may
+                // still be on the way, so raise the partition epoch to make that one stale.
+                if in_sync_replicas.iter().any(|it| !state.in_sync_replicas.contains(it)) {
+                    self.write(vec![self.encoder().partition_change(id, state, state)]);
+                }
                 return Err(ControlError::IneligibleReplica);
             }
         }
@@ -152,6 +157,7 @@ impl ActiveController {
             next.leader = next.in_sync_replicas[0];
             next.in_sync_replicas.clone_from(&state.in_sync_replicas);
         }
+        rules.is_proposed = true;
         let next = rules.settle(state, next);
         self.write_partition(id, &next);
         let state = self.head().partition(id).filter(|state| state.leader == proposal.leader);

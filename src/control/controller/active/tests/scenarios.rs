@@ -435,6 +435,20 @@ fn stale_and_invalid_in_sync_changes_are_refused() {
 }
 
 #[test]
+fn a_late_copy_of_a_refused_proposal_adds_no_replica() {
+    let mut bench = ControlBench::with_brokers(2, &[]);
+    let id = bench.assign(&[1, 2]);
+    assert!(bench.beat(2, |it| it.wants_fence = true).is_fenced);
+    let proposal = bench.proposal(id, &nodes(&[1, 2]));
+    let refusal = bench.controller.alter_in_sync(id, &proposal).unwrap_err();
+    assert_eq!(refusal, ControlError::IneligibleReplica);
+    assert!(!bench.beat(2, |_| ()).is_fenced);
+    let refusal = bench.controller.alter_in_sync(id, &proposal).unwrap_err();
+    assert_eq!(refusal, ControlError::StalePartitionEpoch);
+    bench.sync(id, &[1, 2]).unwrap();
+}
+
+#[test]
 fn a_leader_hands_over_to_in_sync_replicas_and_leaves_them_if_enough_remain() {
     let mut bench = ControlBench::with_brokers(3, TWO_IN_SYNC);
     let id = bench.assign(&[1, 2, 3]);
@@ -446,6 +460,20 @@ fn a_leader_hands_over_to_in_sync_replicas_and_leaves_them_if_enough_remain() {
     assert_eq!(bench.sync(id, &[3]), Err(ControlError::NewLeaderElected));
     assert_eq!(bench.show(id), "123/3/23/");
     assert_eq!(bench.state(id).leader_epoch, LeaderEpoch::new(2));
+}
+
+#[test]
+fn a_reassignment_keeps_the_old_leader_until_the_new_one_has_begun() {
+    let mut bench = ControlBench::with_brokers(1, &[]);
+    let feature = crate::metadata::MILLSTREAM_LOG_REPORTS;
+    bench.start_as(2, |broker| _ = broker.features.insert(feature.to_owned(), (0, 1)));
+    let id = bench.assign(&[1]);
+    assert_eq!(bench.reassign(id, &[2]), "21/1/1/");
+    assert_eq!(bench.sync(id, &[1, 2]), Err(ControlError::NewLeaderElected));
+    bench.start_as(3, |_| ());
+    assert_eq!(bench.show(id), "21/2/12/");
+    bench.sync(id, &[1, 2]).unwrap();
+    assert_eq!(bench.show(id), "2/2/2/");
 }
 
 #[test]
