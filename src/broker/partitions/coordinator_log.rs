@@ -60,6 +60,7 @@ fn records_of(
     scratch: &mut Vec<u8>,
     out: &mut Vec<LoadedEntry>,
 ) -> Option<usize> {
+    batch.checksum_holds().then_some(())?;
     let before = out.len();
     let (attributes, producer) = (batch.header().attributes, batch.header().producer_id);
     let records = batch.records(APPEND_BYTES_MAX, scratch).ok()?;
