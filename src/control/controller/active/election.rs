@@ -317,6 +317,13 @@ impl<'a> PartitionRules<'a> {
         Some((leader, is_doubted && !self.settings.allows_unclean && self.settings.has_witnesses))
     }
 
+    /// Whether the logs show that `replica` lacks records which `leader` knows as committed, and so
+    /// shows to consumers.
+    fn lacks_committed(&self, replica: NodeId, leader: NodeId) -> bool {
+        let log_of = |node| Some(self.logs?.iter().find(|(sender, _)| *sender == node)?.1);
+        log_of(replica).zip(log_of(leader)).is_some_and(|(own, led)| own.end < led.high_watermark)
+    }
+
     fn elect(
         &self,
         before: &PartitionState,
@@ -338,7 +345,7 @@ impl<'a> PartitionRules<'a> {
             return;
         };
         (state.leader, state.in_sync_replicas) = (leader, vec![leader]);
-        state.eligible_leaders.retain(|replica| *replica != leader);
+        state.eligible_leaders.retain(|it| *it != leader && !self.lacks_committed(*it, leader));
         if group != CandidateGroup::Complete {
             state.eligible_leaders.clear();
             state.is_recovering = true;

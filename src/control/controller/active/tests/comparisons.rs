@@ -88,6 +88,14 @@ fn after_a_crash_a_longer_log_leads_even_if_it_is_not_eligible() {
 }
 
 #[test]
+fn a_replica_that_lacks_what_the_new_leader_shows_is_no_longer_eligible() {
+    let (mut bench, id) = ControlBench::after_outage(2);
+    bench.crash_and_report(id, 1, committed(1000));
+    bench.crash_and_report(id, 3, committed(2000));
+    assert_eq!((bench.lead(id).0, &bench.state(id).eligible_leaders), (3, &nodes(&[2])));
+}
+
+#[test]
 fn a_log_that_lacks_records_of_the_eligible_one_never_replaces_it() {
     let deleted_more = ReplicaLog { start: Offset::new(5), ..committed(10) };
     let cases = [
