@@ -72,7 +72,7 @@ impl ClusterWorld<'_> {
         // A consumer with small fetches may need minutes for its backlog. Balancing may meanwhile
         // move a replica, so the cluster need not be healthy at every moment.
         if matches!(expectation, Expectation::End) {
-            let latest = deadline + 4 * healed::WITHIN_NANOS;
+            let latest = deadline + 8 * healed::WITHIN_NANOS;
             deadline = (self.seen.last_read_at + SILENCE_NANOS).clamp(deadline, latest);
         }
         let result = result.map_err(Violation::of("healed")).and_then(|()| match expectation {

@@ -159,9 +159,11 @@ fn a_late_witness_takes_over_from_a_snapshot_also_after_restarts() {
 fn a_snapshot_that_leads_again_before_it_has_caught_up_cuts_nobody() {
     let (mut bench, id) = ControlBench::led_by_snapshot(2);
     let snapshot = ReplicaLog { was_in_sync: true, ..committed(1000) };
-    bench.crash_and_report(id, 3, committed(2000));
+    // With its high watermark set back, this log does not show that the snapshot is incomplete.
+    let longer = log(&[(0, 0)], 0, 2000);
+    bench.crash_and_report(id, 3, longer.clone());
     bench.report(id, 1, snapshot.clone());
-    bench.report(id, 3, committed(2000));
+    bench.report(id, 3, longer);
     bench.kill(3);
     bench.report(id, 1, snapshot);
     assert_eq!(bench.lead(id), (1, vec![2, 3]));
