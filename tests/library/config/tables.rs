@@ -72,6 +72,7 @@ const OWN: &[&str] = &[
     "scrub.bytes.per.second",
     "scrub.interval.ms",
     "security.downgrade.enable",
+    "coordinator.skip.damaged.enable",
     "shard.cpus",
     "socket.send.zero.copy.enable",
     "super.users",
