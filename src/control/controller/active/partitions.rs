@@ -140,7 +140,9 @@ impl ActiveController {
             if !is_current || !is_online {
                 // The leader will stop waiting for a new member. An earlier copy of its request may
                 // still be on the way, so raise the partition epoch to make that one stale.
-                if in_sync_replicas.iter().any(|it| !state.in_sync_replicas.contains(it)) {
+                // Kafka's brokers get what their own controller would do.
+                let adds = in_sync_replicas.iter().any(|it| !state.in_sync_replicas.contains(it));
+                if adds && rules.reports_logs(proposal.leader) {
                     self.write(vec![self.encoder().partition_change(id, state, state)]);
                 }
                 return Err(ControlError::IneligibleReplica);

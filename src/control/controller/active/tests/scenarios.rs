@@ -436,13 +436,15 @@ fn stale_and_invalid_in_sync_changes_are_refused() {
 
 #[test]
 fn a_late_copy_of_a_refused_proposal_adds_no_replica() {
-    let mut bench = ControlBench::with_brokers(2, &[]);
-    let id = bench.assign(&[1, 2]);
-    assert!(bench.beat(2, |it| it.wants_fence = true).is_fenced);
+    let mut bench = ControlBench::with_brokers(1, &[]);
+    let feature = crate::metadata::MILLSTREAM_LOG_REPORTS;
+    bench.start_as(2, |broker| _ = broker.features.insert(feature.to_owned(), (0, 1)));
+    let id = bench.assign(&[2, 1]);
+    assert!(bench.beat(1, |it| it.wants_fence = true).is_fenced);
     let proposal = bench.proposal(id, &nodes(&[1, 2]));
     let refusal = bench.controller.alter_in_sync(id, &proposal).unwrap_err();
     assert_eq!(refusal, ControlError::IneligibleReplica);
-    assert!(!bench.beat(2, |_| ()).is_fenced);
+    assert!(!bench.beat(1, |_| ()).is_fenced);
     let refusal = bench.controller.alter_in_sync(id, &proposal).unwrap_err();
     assert_eq!(refusal, ControlError::StalePartitionEpoch);
     bench.sync(id, &[1, 2]).unwrap();
