@@ -54,8 +54,9 @@ def truncate_segments(cluster, leader, follower):
     for _ in range(30):
         wire.checked(admin.offer(leader, topic, "lost" * 20_000, acks=1))
     move(cluster, topic, follower, leader)
+    # The successor would copy the records if it could reach the deposed leader before it begins to lead.
+    cluster.wait("the successor's write", lambda: wire.checked(admin.offer(follower, topic, "successor", acks=1)))
     follower.heal()
-    admin.write(cluster, topic, "successor")
     move(cluster, topic, leader, follower)
     expect("the former leader's records", admin.read(cluster, topic), ["common", "successor"])
 
