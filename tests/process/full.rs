@@ -72,6 +72,8 @@ impl World {
             producers: vec![Producer::new(1, TOPIC, PARTITIONS, SHAPE, scratch.seed)],
             consumer: Consumer::new(TOPIC, PARTITIONS),
         };
+        // Tests fill this file when the disk may have no room for a new one.
+        File::create(world.mount.folder.join("last")).map_err(text)?;
         let broker = world.start()?;
         create_new_topic(broker.address, TOPIC, PARTITIONS, &[("segment.bytes", "1048576")])?;
         world.producers[0].produce(broker.address, BATCHES_BEFORE)?;
