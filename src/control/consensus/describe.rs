@@ -130,7 +130,7 @@ impl Quorum {
             })
             .collect();
         let cluster_id = if is_new { String::new() } else { self.own.cluster_text() };
-        // A node that asks nobody founds a cluster whatever the others do, so they must wait for it.
+        // A node without configured peers founds alone, so nodes that name it must wait for it.
         let is_blank = self.founding.is_blank() && !self.own.configured_peers().is_empty();
         let response = DescribeClusterResponse {
             error_code: if is_new && !is_blank { ErrorCode::BrokerNotAvailable.code() } else { 0 },

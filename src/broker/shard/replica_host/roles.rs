@@ -90,7 +90,7 @@ impl Roles<'_> {
     pub(in crate::shard) fn take_release(&mut self) -> bool {
         let leading = self.service.leading();
         let store = self.service.store();
-        // After a further election, or without the replica, nobody will come.
+        // A successor does not fetch after a further election, or once the replica is gone.
         let is_awaited = |(id, epoch): (&TopicPartition, &LeaderEpoch)| {
             store.slot(*id).is_some_and(|slot| store.partition(slot).leader_epoch == *epoch)
         };
