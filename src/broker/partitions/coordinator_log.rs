@@ -3,7 +3,7 @@
 use super::job::SMALL_BYTES;
 use crate::coordinator::{APPEND_BYTES_MAX, CoordinatorRecord};
 use crate::record::{Batch, Batches, EndTransactionMarker};
-use crate::types::{Offset, ProducerId};
+use crate::types::{Offset, ProducerId, Timestamp};
 
 /// Approximate limit on the record bytes decoded per call, since a batch may expand to many times
 /// its compressed size.
@@ -11,8 +11,8 @@ const RECORDS_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Debug)]
 pub enum LoadedEntry {
-    /// A record, and its producer if it was written in a transaction.
-    Record(CoordinatorRecord, Option<ProducerId>),
+    /// A record, the time of its batch, and its producer if it was written in a transaction.
+    Record(CoordinatorRecord, Timestamp, Option<ProducerId>),
     Marker {
         producer: ProducerId,
         committed: bool,
@@ -63,6 +63,7 @@ fn records_of(
     batch.checksum_holds().then_some(())?;
     let before = out.len();
     let (attributes, producer) = (batch.header().attributes, batch.header().producer_id);
+    let written = batch.header().max_timestamp;
     let records = batch.records(APPEND_BYTES_MAX, scratch).ok()?;
     let mut bytes = 0;
     for record in records {
@@ -80,7 +81,8 @@ fn records_of(
         bytes += key.len() + record.value.map_or(0, <[u8]>::len);
         let record =
             CoordinatorRecord { key: key.to_vec(), value: record.value.map(<[u8]>::to_vec) };
-        out.push(LoadedEntry::Record(record, attributes.is_transactional().then_some(producer)));
+        let producer = attributes.is_transactional().then_some(producer);
+        out.push(LoadedEntry::Record(record, written, producer));
     }
     Some(bytes)
 }

@@ -66,7 +66,7 @@ fn offset_of(record: &GroupRecord) -> Option<i64> {
 }
 
 enum Logged {
-    Plain(GroupRecord),
+    Plain(Timestamp, GroupRecord),
     Transactional(ProducerId, GroupRecord),
     Marker { producer: ProducerId, committed: bool },
 }
@@ -150,10 +150,10 @@ impl Life {
     pub fn commit(&mut self) {
         let (id, records) = self.appends.pop_front().expect("an append is under way");
         self.committed.extend(records.iter().filter_map(offset_of));
-        let producer = self.groups.producer_of(id);
+        let (producer, written) = (self.groups.producer_of(id), self.now().timestamp);
         self.log.extend(records.into_iter().map(|record| match producer {
             Some(producer) => Logged::Transactional(producer.id, record),
-            None => Logged::Plain(record),
+            None => Logged::Plain(written, record),
         }));
         self.call(|groups, now, out| groups.appended(now, id, Ok(()), out));
     }
@@ -171,11 +171,14 @@ impl Life {
     pub fn replay_into(&self, groups: &mut Groups) {
         for logged in &self.log {
             match logged {
-                Logged::Plain(record) => {
-                    groups.replay(&record.key, record.value.as_deref()).unwrap()
+                Logged::Plain(written, record) => {
+                    groups.replay(*written, &record.key, record.value.as_deref()).unwrap()
                 }
                 Logged::Transactional(producer, GroupRecord { key, value }) => {
-                    groups.replay_in_transaction(*producer, key, value.as_deref()).unwrap();
+                    let written = Self::START.timestamp;
+                    groups
+                        .replay_in_transaction(*producer, written, key, value.as_deref())
+                        .unwrap();
                 }
                 Logged::Marker { producer, committed } => {
                     groups.end_transaction(*producer, *committed);
@@ -237,7 +240,7 @@ impl Life {
         let mut kept: Vec<_> = std::mem::take(&mut self.log);
         kept.reverse();
         kept.retain(|logged| match logged {
-            Logged::Plain(record) => seen.insert(record.key.clone()),
+            Logged::Plain(_, record) => seen.insert(record.key.clone()),
             _ => true,
         });
         kept.reverse();

@@ -114,12 +114,15 @@ impl Guest for Groups {
 
     fn replay(&mut self, _: Offset, entry: &LoadedEntry) -> Result<(), DecodeError> {
         match entry {
-            LoadedEntry::Record(record, None) => {
-                Self::replay(self, &record.key, record.value.as_deref())
+            LoadedEntry::Record(record, written, None) => {
+                Self::replay(self, *written, &record.key, record.value.as_deref())
             }
-            LoadedEntry::Record(record, Some(producer)) => {
-                self.replay_in_transaction(*producer, &record.key, record.value.as_deref())
-            }
+            LoadedEntry::Record(record, written, Some(producer)) => self.replay_in_transaction(
+                *producer,
+                *written,
+                &record.key,
+                record.value.as_deref(),
+            ),
             LoadedEntry::Marker { producer, committed } => {
                 self.end_transaction(*producer, *committed);
                 Ok(())
@@ -159,7 +162,7 @@ impl Guest for Transactions {
     }
 
     fn replay(&mut self, _: Offset, entry: &LoadedEntry) -> Result<(), DecodeError> {
-        let LoadedEntry::Record(record, _) = entry else { return Ok(()) };
+        let LoadedEntry::Record(record, ..) = entry else { return Ok(()) };
         Self::replay(self, &record.key, record.value.as_deref())
     }
 
@@ -184,7 +187,7 @@ impl Guest for ShareStates {
     }
 
     fn replay(&mut self, offset: Offset, entry: &LoadedEntry) -> Result<(), DecodeError> {
-        let LoadedEntry::Record(record, _) = entry else { return Ok(()) };
+        let LoadedEntry::Record(record, ..) = entry else { return Ok(()) };
         Self::replay(self, offset, &record.key, record.value.as_deref())
     }
 

@@ -125,6 +125,7 @@ impl Group {
         }
         let changing = Changing { undo, answers, rebalances, converts, held, is_late: false };
         self.changing = Some(Box::new(changing));
+        self.members_changed = turn.now.timestamp;
         turn.append(Vec::new(), records, Purpose::Change { group: Arc::clone(&self.id) });
         VecDeque::new()
     }

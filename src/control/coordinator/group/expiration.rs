@@ -26,13 +26,20 @@ enum Since {
     /// The time at which the group became empty.
     Empty(Timestamp),
     Commit,
+    /// The commit, but no earlier than the time at which the group became empty.
+    CommitOrEmpty(Timestamp),
 }
 
 impl Group {
     /// Returns the event from which the offsets' retention period counts, or `None` if the group's
     /// offsets cannot expire at present.
     fn unused_since(&self) -> Option<Since> {
-        let Kind::Classic(group) = &self.kind else { return Some(Since::Commit) };
+        // Kafka counts from the commit in these groups, so a short restart of their members loses
+        // the offsets of quiet partitions.
+        let Kind::Classic(group) = &self.kind else {
+            let emptied = self.kind.is_unused().then_some(self.members_changed);
+            return Some(emptied.map_or(Since::Commit, Since::CommitOrEmpty));
+        };
         match (group.state, &group.protocol_type) {
             (_, None) => Some(Since::Commit),
             // Records of versions 0 and 1 have no state timestamp.
@@ -59,6 +66,7 @@ impl Group {
             let start = match since {
                 Since::Empty(timestamp) => timestamp,
                 Since::Commit => committed.commit_timestamp,
+                Since::CommitOrEmpty(timestamp) => committed.commit_timestamp.max(timestamp),
             };
             match committed.expire_timestamp {
                 Some(end) => now >= end,

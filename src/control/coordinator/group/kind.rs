@@ -11,6 +11,7 @@ use super::share::{SHARE, ShareGroup, StateJob};
 use super::streams::{STREAMS, StreamsGroup};
 use super::turn::Turn;
 use super::{CoordinatorRecord, GroupState, ListedGroup};
+use crate::types::Timestamp;
 
 /// A group's protocol and membership state. An empty group keeps the protocol of its last members.
 /// A group that only has offsets is classic.
@@ -37,6 +38,8 @@ pub(super) struct Group {
     /// Set once an offset has been committed. As in Kafka, the group then stays visible even if all
     /// its offsets are deleted, until it is deleted itself or the expiration scan removes it.
     pub(super) committed: bool,
+    /// The time of the last membership record. In an empty group, the last member left then.
+    pub(super) members_changed: Timestamp,
 }
 
 impl Group {
@@ -49,6 +52,7 @@ impl Group {
             state_job: None,
             deleting: false,
             committed: false,
+            members_changed: Timestamp::new(0),
         }
     }
 

@@ -88,7 +88,7 @@ use crate::metadata::Image;
 use crate::planted::{Bug, planted};
 use crate::prng::Prng;
 use crate::protocol::DecodeError;
-use crate::types::{Instant, Now, Uuid};
+use crate::types::{Instant, Now, Timestamp, Uuid};
 
 /// Timer delay for resuming unfinished work in the next event loop iteration, after other work has
 /// run.
@@ -153,7 +153,7 @@ impl Groups {
     }
 
     /// Replays a record of the partition; call in log order. Ignores unknown record types and
-    /// tombstones of keys that do not exist.
+    /// tombstones of keys that do not exist. `written` is the time of the record's batch.
     ///
     /// # Errors
     ///
@@ -162,7 +162,12 @@ impl Groups {
     /// # Panics
     ///
     /// If the groups are already loaded.
-    pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), DecodeError> {
+    pub fn replay(
+        &mut self,
+        written: Timestamp,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<(), DecodeError> {
         assert!(!self.is_loaded, "records are replayed first");
         match records::decode(key, value)? {
             Replayed::Offset(_) if planted(Bug::ForgetOffsets) => {}
@@ -170,6 +175,7 @@ impl Groups {
             Replayed::Members(id, change) => {
                 let group = self.group(&id);
                 group.kind.replay(&id, change);
+                group.members_changed = written;
                 if !group.kind.exists() {
                     group.forgotten();
                 }

@@ -9,7 +9,7 @@ use super::records::{self, Replayed};
 use super::{AppendId, Groups, TransactionalProducer};
 use crate::planted::{Bug, planted};
 use crate::protocol::DecodeError;
-use crate::types::{PartitionIndex, ProducerId};
+use crate::types::{PartitionIndex, ProducerId, Timestamp};
 
 /// Memory limit for offsets that are pending in open transactions. Above it, transactional commits
 /// fail with a retriable error until transactions end or time out.
@@ -64,6 +64,7 @@ impl Groups {
     pub fn replay_in_transaction(
         &mut self,
         producer: ProducerId,
+        written: Timestamp,
         key: &[u8],
         value: Option<&[u8]>,
     ) -> Result<(), DecodeError> {
@@ -71,7 +72,7 @@ impl Groups {
         match records::decode(key, value)? {
             Replayed::Offset(_) if planted(Bug::LosePendingOffsets) => {}
             Replayed::Offset(change) => self.apply_offset(change, Some(producer)),
-            _ => self.replay(key, value)?,
+            _ => self.replay(written, key, value)?,
         }
         Ok(())
     }
