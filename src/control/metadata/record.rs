@@ -165,6 +165,14 @@ impl PartitionState {
         self.last_known_eligible.get(1..).unwrap_or_default()
     }
 
+    /// Makes witnesses of all replicas but the last leader, so that the next election compares logs.
+    /// Call only for a partition without a leader.
+    pub fn doubt_all_replicas(&mut self) {
+        let Some(&last) = self.last_known_eligible.first() else { return };
+        self.last_known_eligible.truncate(1);
+        self.last_known_eligible.extend(self.replicas.iter().filter(|it| **it != last));
+    }
+
     pub fn is_reassigning(&self) -> bool {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
     }

@@ -2,6 +2,7 @@
 //! offsets before.
 
 use std::fs;
+use std::process::Command;
 
 use millstream::protocol::Array;
 use millstream::protocol::messages::alter_partition_reassignments::{
@@ -82,6 +83,28 @@ fn groups_begin_again_with_an_only_replica_that_is_set_aside() {
         node.restart();
         assert_both_groups_read(&node, "");
     }
+}
+
+#[test]
+fn groups_continue_at_the_end_of_an_only_replica_that_is_restored() {
+    let address = free_address();
+    let controller = with_groups(&format!("--cluster --controller-listen {address}"));
+    let mut node = start(&format!("--node-id 2 --join {address} --set process.roles=broker"));
+    reassign(&controller, &[2]);
+    await_state(&controller, 2, &[2], 1);
+    node.stop();
+    let backup = node.data().with_extension("backup");
+    assert!(Command::new("cp").arg("-a").arg(node.data()).arg(&backup).status().unwrap().success());
+    node.restart();
+    controller.produce(&["t"], b"lost\nlost\n");
+    assert_both_groups_read(&controller, "lost\nlost\n");
+    node.stop();
+    fs::remove_dir_all(node.data()).unwrap();
+    fs::rename(&backup, node.data()).unwrap();
+    fs::write(node.data().join("restored"), "").unwrap();
+    node.restart();
+    controller.produce(&["t"], b"a\nb\nc\n");
+    assert_both_groups_read(&controller, "a\nb\nc\n");
 }
 
 #[test]

@@ -145,7 +145,7 @@ impl Roles<'_> {
             && self.view.image.brokers.get(&own).is_some_and(|it| it.is_shutting_down);
         let leader =
             (state.leader.get() >= 0 && !is_leaving).then_some((state.leader, state.leader_epoch));
-        if state.leader == NO_LEADER && state.replicas.len() > 1 {
+        if state.leader == NO_LEADER {
             self.following.reports.want(now.instant, id, state.leader_epoch);
         }
         if leader.is_some() && self.following.leader_of(id) == leader {

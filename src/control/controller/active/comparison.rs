@@ -143,6 +143,25 @@ impl ActiveController {
         }
     }
 
+    /// Stores the doubt about a broker that shuts down before its logs are compared. Its next
+    /// registration does not show that this run began after a crash.
+    pub(super) fn keep_doubts(&mut self, broker: NodeId) {
+        let mut doubted = Vec::new();
+        for topic in self.head().topics().filter(|_| self.defaults.has_witnesses) {
+            let rules = PartitionRules::new(self.head(), topic, self.defaults);
+            let waiting = topic.states().filter(|(_, state)| {
+                state.leader == NO_LEADER
+                    && state.eligible_leaders.contains(&broker)
+                    && !rules.is_beyond_doubt(broker, &[])
+            });
+            doubted.extend(waiting.map(|(id, state)| (id, state.clone())));
+        }
+        for (id, mut state) in doubted {
+            state.doubt_all_replicas();
+            self.write_partition(id, &state);
+        }
+    }
+
     /// Runs the elections that have their reports, or have waited long enough.
     pub(super) fn tick_comparison(&mut self, now: Instant) {
         if self.comparison.due.is_none_or(|due| now < due) {

@@ -285,13 +285,15 @@ impl<'a> PartitionRules<'a> {
         let Candidates { group, replicas } = candidates;
         let is_open = match group {
             CandidateGroup::Complete => {
-                !state.witnesses().is_empty()
-                    || !replicas.iter().any(|it| self.is_beyond_doubt(*it, &[]))
+                let is_doubted = !replicas.iter().any(|it| self.is_beyond_doubt(*it, &[]));
+                !state.witnesses().is_empty() || is_doubted && state.replicas.len() > 1
             }
             // Even a single candidate's log is needed: groups go back to its end.
-            CandidateGroup::LastLeader | CandidateGroup::Any => true,
+            CandidateGroup::LastLeader => true,
+            // An only replica is in this group only if it is empty.
+            CandidateGroup::Any => state.replicas.len() > 1,
         };
-        is_open && state.replicas.len() > 1 && self.reports_logs(replicas[0])
+        is_open && self.reports_logs(replicas[0])
     }
 
     /// Chooses the leader, and says whether it may lack committed records that the operator has not

@@ -73,7 +73,7 @@ impl ActiveController {
     /// Writes a state produced by `settle`, unless it equals the current state.
     pub(super) fn write_partition(&mut self, id: TopicPartition, next: &PartitionState) {
         let before = self.head.image().partition(id).expect("the state was made from it");
-        if [before, next].iter().any(|it| it.leader == NO_LEADER && it.replicas.len() > 1) {
+        if [before, next].iter().any(|it| it.leader == NO_LEADER) {
             self.comparison.review_soon();
         }
         if before == next {

@@ -304,6 +304,9 @@ impl ActiveController {
             return true;
         }
         let has_begun = broker.is_shutting_down;
+        if !has_begun {
+            self.keep_doubts(id);
+        }
         self.change_broker(id, |broker| broker.is_shutting_down = true);
         let session = self.sessions.get_mut(&id).expect("the heartbeat has renewed it");
         let last = *session.handed_over.get_or_insert(Offset::new(self.next_offset.get() - 1));

@@ -1,7 +1,9 @@
 //! Builds the metadata with which a cluster continues after it has lost the majority of its
 //! controllers.
 
-use crate::metadata::{ELIGIBLE_LEADERS_VERSION, Image, NO_LEADER, PartitionState};
+use crate::metadata::{
+    ELIGIBLE_LEADERS_VERSION, Image, MILLSTREAM_LOG_REPORTS, NO_LEADER, PartitionState,
+};
 use crate::types::{LeaderEpoch, NodeId, ProducerId};
 
 /// The amount by which a quorum recovery raises leader and partition epochs. It must exceed any
@@ -48,12 +50,20 @@ impl Image {
     pub fn recovery_records(&self, survivor: NodeId) -> Vec<Vec<u8>> {
         let mut image = self.clone();
         let tracks_eligible = self.feature_level(ELIGIBLE_LEADERS_VERSION) > 0;
+        let of_brokers = self.brokers.values().map(|it| &it.features);
+        let mut features = of_brokers.chain(self.controllers.values().map(|it| &it.features));
+        let compares_logs =
+            tracks_eligible && features.all(|it| it.contains_key(MILLSTREAM_LOG_REPORTS));
         for broker in image.brokers.values_mut() {
             broker.is_fenced = true;
         }
         for (id, _) in self.topics().flat_map(|topic| topic.states()) {
             let state = image.partition_mut(id).expect("the copy has the same partitions");
             state.await_survivors(survivor, tracks_eligible);
+            // A replica may have fallen behind after the end of the surviving metadata.
+            if compares_logs {
+                state.doubt_all_replicas();
+            }
         }
         let next = self.next_producer_id.get().saturating_add(PRODUCER_ID_LEAP);
         image.next_producer_id = ProducerId::new(next);
@@ -64,9 +74,24 @@ impl Image {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metadata::{Loader, METADATA_VERSION};
+    use crate::types::{Offset, Uuid};
 
     fn nodes(ids: &[i32]) -> Vec<NodeId> {
         ids.iter().copied().map(NodeId::new).collect()
+    }
+
+    #[test]
+    fn all_other_replicas_are_witnesses_after_a_recovery() {
+        let (mut image, id) = Image::with_one_partition();
+        image.features.insert(METADATA_VERSION.to_owned(), 30);
+        image.features.insert(ELIGIBLE_LEADERS_VERSION.to_owned(), 1);
+        let state = image.partition_mut(id).unwrap();
+        (state.replicas, state.in_sync_replicas) = (nodes(&[1, 2, 3]), nodes(&[1, 2, 3]));
+        state.directories = vec![Uuid::ZERO; 3];
+        let mut loader = Loader::new(Uuid::ZERO);
+        loader.apply(Offset::new(1), 1, &image.recovery_records(NodeId::new(2))).unwrap();
+        assert_eq!(loader.image().partition(id).unwrap().witnesses(), nodes(&[1, 3]));
     }
 
     #[test]

@@ -143,6 +143,30 @@ fn a_snapshot_that_is_stopped_cleanly_is_still_compared() {
 }
 
 #[test]
+fn a_snapshot_that_hands_another_partition_over_keeps_its_witnesses() {
+    let (mut bench, id) = ControlBench::after_outage(1);
+    bench.crash_and_report(id, 1, committed(1000));
+    bench.create("other", 1, 1).unwrap();
+    while !bench.beat(1, |it| it.wants_shutdown = true).may_shut_down {}
+    bench.restart(1, false, |_| ());
+    bench.report(id, 1, committed(1000));
+    assert_eq!(bench.lead(id), (1, vec![2, 3]));
+}
+
+#[test]
+fn groups_go_back_to_the_end_of_a_restored_only_replica() {
+    let mut bench = ControlBench::with_brokers(1, &[]);
+    let id = bench.assign(&[1]);
+    bench.kill(1);
+    bench.restart(1, true, |_| ());
+    assert_eq!((bench.lead(id).0, bench.cuts(id)), (1, vec![]), "a crash loses nothing");
+    bench.kill(1);
+    bench.restart(1, true, |it| it.epoch = RESTORED_EPOCH);
+    bench.report(id, 1, committed(20));
+    assert_eq!((bench.lead(id), bench.cuts(id)), ((1, vec![]), vec![20]));
+}
+
+#[test]
 fn a_report_of_an_earlier_run_or_epoch_does_not_count() {
     let (mut bench, id) = ControlBench::after_outage(1);
     bench.crash_and_report(id, 2, committed(2000));
