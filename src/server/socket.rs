@@ -73,6 +73,7 @@ pub(super) struct Socket {
     pub(super) clock: ReadClock,
     /// The state of a SASL mechanism between two tokens.
     pub(super) exchange: Option<Box<dyn ServerExchange>>,
+    pub(super) plain_login: Option<Box<super::pump::PlainLogin>>,
     /// Set if a listener that is kept for nodes has accepted the socket.
     pub(super) is_for_nodes: bool,
     /// Set while the socket is queued for reading.
@@ -132,6 +133,7 @@ impl Socket {
             },
             transport,
             exchange: None,
+            plain_login: None,
             is_for_nodes: false,
             cold_sends: 0,
             has_slot,

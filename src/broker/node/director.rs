@@ -5,6 +5,7 @@
 use super::{Boot, Journal, policy};
 use crate::config::BrokerSettings;
 use crate::controller::{self, Answer, Command, Decision, TokenSweep};
+use crate::membership::note_authorizer;
 use crate::metadata::{Broker, MetadataRecord};
 use crate::partitions::ShardView;
 use crate::prng::Prng;
@@ -60,6 +61,9 @@ impl Director {
         if is_start && self.journal.head().at.index == 0 {
             records.extend(self.boot.formatted_records());
         }
+        if is_start {
+            records.extend(note_authorizer(self.journal.head(), &view.settings.security));
+        }
         // A change of access must hold once it is answered, even if an equal request has just made
         // it. An empty entry orders the answer after that request's entry.
         let must_wait = matches!(answer, Answer::Security(Ok(_)))
@@ -75,7 +79,7 @@ impl Director {
             // Discard the decision; the command is decided again when there is room.
             self.waiting.push((reply, command.clone()));
         } else if is_start {
-            self.journal.check_acls(view.settings.security.authorizer.as_ref());
+            self.journal.check_acls(&view.settings.security);
         }
         Proposal::Pending
     }

@@ -6,10 +6,10 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::temporary;
-use crate::config::AuthorizerSettings;
+use crate::config::SecuritySettings;
 use crate::controller::{self, Answer};
 use crate::io::{DiskError, DiskOp, DiskRequest, DiskResult, FileName};
-use crate::membership::{EnforcementGap, stray_marks};
+use crate::membership::{EnforcementGap, dropped_authorizer, stray_marks};
 use crate::metadata::{
     DirectoryState, Image, JournalEntry, LogIndex, MetadataRecord, resource_type,
 };
@@ -219,9 +219,14 @@ impl Journal {
         true
     }
 
-    /// On a standalone broker: reports stored ACLs that `authorizer` does not enforce.
-    pub fn check_acls(&mut self, authorizer: Option<&AuthorizerSettings>) {
-        let Some(gap) = EnforcementGap::of(&self.head, authorizer) else { return };
+    /// On a standalone broker: reports stored ACLs that it does not enforce.
+    pub fn check_acls(&mut self, security: &SecuritySettings) {
+        if let Some(reason) = dropped_authorizer(&self.head, security) {
+            return self.outputs.push_back(JournalOutput::Failed(reason.to_owned()));
+        }
+        let Some(gap) = EnforcementGap::of(&self.head, security.authorizer.as_ref()) else {
+            return;
+        };
         let text = gap.text().to_owned();
         self.outputs.push_back(match gap {
             EnforcementGap::UnknownRestrictions => JournalOutput::Failed(text),

@@ -11,7 +11,7 @@ use super::{ServeArgs, data, listeners, machine, memory, schema_registry, shards
 use crate::cli::migrate::{fixed_values, ownership};
 use crate::cli::units;
 use crate::config::{BrokerSettings, Properties};
-use crate::membership::EnforcementGap;
+use crate::membership::{EnforcementGap, dropped_authorizer};
 use crate::metadata::Image;
 use crate::migration::{NodeDirectories, NodeLayers, Objections, Obstacle, ObstacleKind};
 use crate::runtime::{Drivers, Refusal, Security, ThreadPlacement};
@@ -76,6 +76,9 @@ pub(super) fn rehearse(
     let secured = load_security(settings.clone()).and_then(|()| load_security(altered()));
     found.obstacles.extend(secured.err().map(of_setting));
     found.obstacles.extend(cluster.and_then(|it| unknown_acls(settings, it)));
+    let standalone = cluster.filter(|_| settings.cluster.is_none());
+    let dropped = standalone.and_then(|it| dropped_authorizer(it, &settings.security));
+    found.obstacles.extend(dropped.map(|it| of_setting(it.to_owned())));
     found.obstacles.extend(try_bucket(start).err());
     let for_bucket = BUCKET_THREADS + usize::from(start.cores / 2);
     let threads = SHARED_THREADS + settings.tiering.as_ref().map_or(0, |_| for_bucket);

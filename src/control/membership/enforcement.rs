@@ -1,9 +1,12 @@
 //! Checks whether a node can enforce the ACLs of its cluster.
 
 use crate::acl::{AclEffect, AclResource};
-use crate::config::AuthorizerSettings;
-use crate::metadata::Image;
+use crate::config::{AuthorizerSettings, SecuritySettings};
+use crate::metadata::{Image, MetadataRecord, resource_type};
 use crate::protocol::messages::metadata_records::AccessControlEntryRecord;
+
+/// Stored while a standalone broker has an authorizer. A member's registration says that instead.
+const ENFORCED: &str = "millstream.has.authorizer";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum EnforcementGap {
@@ -51,6 +54,25 @@ impl EnforcementGap {
             }
         }
     }
+}
+
+/// Why a standalone broker must not start: its last run enforced ACLs, and this one would not.
+pub fn dropped_authorizer(image: &Image, security: &SecuritySettings) -> Option<&'static str> {
+    let is_dropped = security.authorizer.is_none() && image.bucket_setting(ENFORCED).is_some();
+    (is_dropped && image.has_acls() && !security.allows_downgrade).then_some(
+        "this broker has ACLs and enforced them in its last run, but now has no authorizer, so every \
+         client could do everything. Set authorizer.class.name=\
+         org.apache.kafka.metadata.authorizer.StandardAuthorizer. To turn ACLs off on purpose, start \
+         it once with security.downgrade.enable=true",
+    )
+}
+
+/// The record by which a starting standalone broker notes whether it has an authorizer.
+pub fn note_authorizer(image: &Image, security: &SecuritySettings) -> Option<MetadataRecord> {
+    let value = security.authorizer.as_ref().map(|_| "true");
+    let is_due = image.bucket_setting(ENFORCED) != value;
+    (is_due && dropped_authorizer(image, security).is_none())
+        .then(|| MetadataRecord::setting(resource_type::BUCKET, "", ENFORCED, value))
 }
 
 #[cfg(test)]

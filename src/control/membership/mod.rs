@@ -14,7 +14,7 @@ mod requests;
 #[cfg(test)]
 mod tests;
 
-pub use self::enforcement::EnforcementGap;
+pub use self::enforcement::{EnforcementGap, dropped_authorizer, note_authorizer};
 pub use self::entries::journal_entries;
 pub use self::forgotten::{forgotten_replicas, stray_marks};
 pub use self::history::forgotten_history;

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | has no registration | any other node |
 //! | has one | both that registration and any other node |
+//! | has enforced ACLs | that registration, if it would ignore the ACLs |
 //!
 //! So rolling restarts can add protection, and each node can restart unchanged in between. The node
 //! makes the comparison itself, because the controller may be Kafka or an earlier release.
@@ -239,9 +240,19 @@ impl Applicant {
         }
         let brokers = cluster.brokers.values().map(|it| (it.id, &it.features));
         let mut others = brokers.chain(controllers.iter().map(|it| (it.id, it.features)));
-        let (other, _) = others.find(|(id, features)| {
+        let stricter = others.find(|(id, features)| {
             *id != self.id && AclStrictness::presumed(features, cluster) > own
-        })?;
+        });
+        let Some((other, _)) = stricter else {
+            // The only node of a cluster, or its last one with an authorizer.
+            let has_enforced = last.and_then(AclStrictness::declared) > Some(own);
+            return (has_enforced && own == AclStrictness::Ignores && cluster.has_acls()).then(|| {
+                "its last run enforced the cluster's ACLs, and this one would serve every request to \
+                 every client. Set authorizer.class.name=\
+                 org.apache.kafka.metadata.authorizer.StandardAuthorizer and authorizer.mode=enforce"
+                    .to_owned()
+            });
+        };
         Some(match own {
             AclStrictness::Ignores => format!(
                 "node {other} enforces ACLs, and this node would serve every request to every \

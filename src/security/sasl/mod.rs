@@ -126,7 +126,8 @@ impl SaslServer {
                     Box::new(scram)
                 }
                 (None, OAUTHBEARER) => {
-                    let validator = TokenValidator::load(&options, &jaas, warnings)?;
+                    let is_local = settings.takes_only_local_logins(listener);
+                    let validator = TokenValidator::load(&options, &jaas, is_local, warnings)?;
                     server.tokens = Some(Arc::clone(&validator));
                     Box::new(validator)
                 }
@@ -174,6 +175,11 @@ impl SaslServer {
         token: &BearerToken,
     ) -> Option<Result<(Principal, Timestamp), String>> {
         Some(self.tokens.as_ref()?.validate(&token.0.0).map_err(|fault| fault.cause))
+    }
+
+    /// Whether PLAIN is enabled, and has a user of this name.
+    pub fn has_plain_user(&self, user: &str) -> bool {
+        self.plain_users.as_ref().is_some_and(|users| users.contains(user))
     }
 
     /// Whether OAUTHBEARER is enabled, and accepts only signed tokens.

@@ -49,6 +49,10 @@ impl PlainUsers {
         Ok(Self(Arc::new(users)))
     }
 
+    pub(super) fn contains(&self, user: &str) -> bool {
+        self.0.contains_key(user)
+    }
+
     /// Returns the cause of a failure.
     pub(super) fn check(&self, user: &str, password: &str) -> Result<(), &'static str> {
         let (given, known) = (digest(&SHA256, password.as_bytes()), self.0.get(user));

@@ -2,6 +2,7 @@
 //! effects, but makes no decisions itself. One iteration of the loop is called a turn.
 
 mod files;
+mod plain_logins;
 mod probing;
 mod questions;
 mod registry;
@@ -21,6 +22,7 @@ use std::time::Duration;
 use millstream_bucket::Bucket;
 use rustix::net::{SocketAddrAny, SocketFlags, acceptfrom_with};
 
+pub(super) use self::plain_logins::PlainLogin;
 use self::registry::RegistryExchange;
 use self::securing::Published;
 pub(super) use self::securing::{Handshake, LoginDone, LoginPool, LoginWork};
@@ -225,6 +227,7 @@ impl Pump {
         self.core.waker.is_awake();
         self.look_for_suspension(begun);
         self.take_subjects();
+        self.review_plain_logins(begun);
         let mut now = begun;
         for completion in completions.drain(..) {
             self.completed(now, completion);
@@ -515,6 +518,7 @@ impl Pump {
         self.make_ready(token);
         let connection = ConnectionId::new(token);
         self.core.shard.handle(now, Input::Adopted { connection, state });
+        self.review_plain_login(now, token);
     }
 
     fn hand_over(&mut self, token: u64, to: ShardId, state: Box<TransferredConnection>) {

@@ -9,7 +9,7 @@ use millstream_security::rustls::ServerConnection;
 use millstream_security::sasl::{ScramLogin, ServerExchange};
 use millstream_security::tls::{self, TlsServer};
 
-use super::Pump;
+use super::{PlainLogin, Pump};
 use crate::config::BrokerSettings;
 use crate::metadata::{Image, resource_type};
 use crate::security::{LoginCredentials, Security};
@@ -62,7 +62,7 @@ pub(crate) enum LoginDone {
     /// With the expiry of the client's certificate, if it has one.
     Secured(Box<TlsStream>, Principal, Option<Timestamp>),
     NotSecured(ClientFault, String),
-    Checked(Box<dyn ServerExchange>, LoginStep),
+    Checked(Box<dyn ServerExchange>, LoginStep, Option<Box<PlainLogin>>),
 }
 
 impl LoginWork {
@@ -82,7 +82,13 @@ impl LoginWork {
             LoginTask::Sasl(mut exchange, check, security) => {
                 drop(socket);
                 let step = exchange.step(&check.token.0, &LoginCredentials(&check, &security));
-                LoginDone::Checked(exchange, step)
+                let plain = match &step {
+                    LoginStep::Accepted { principal, .. } if check.mechanism == "PLAIN" => {
+                        Some(PlainLogin { listener: check.listener, user: principal.clone() })
+                    }
+                    _ => None,
+                };
+                LoginDone::Checked(exchange, step, plain.map(Box::new))
             }
             LoginTask::Tls(mut handshake) => match handshake.stream.shake_hands(socket.as_fd()) {
                 HandshakeState::Complete => handshake.complete(),
@@ -106,7 +112,7 @@ impl LoginDone {
             Self::Secured(_, _, expires) => {
                 expires.map(|expires| SessionCredential::Certificate { expires })
             }
-            Self::Checked(exchange, _) => match exchange.scram_login()? {
+            Self::Checked(exchange, ..) => match exchange.scram_login()? {
                 ScramLogin::User { mechanism, name, is_stored } => {
                     SessionCredential::scram_user(*mechanism, name, *is_stored)
                 }
@@ -128,9 +134,10 @@ impl Handshake {
     }
 }
 
-/// The metadata that the first core has last given to [`Security`].
+/// What this core has last exchanged with [`Security`]. Only the first core gives it metadata.
 #[derive(Debug, Default)]
 pub(super) struct Published {
+    pub(super) sasl_renewals: u64,
     settings: Weak<BrokerSettings>,
     /// The images with the ACLs and with the alterations, and the journal's image.
     images: [Option<Weak<Image>>; 3],
@@ -221,12 +228,14 @@ impl Pump {
                 socket.discard_received();
                 Input::NotSecured { connection, fault, problem }
             }
-            LoginDone::Checked(exchange, step) => {
+            LoginDone::Checked(exchange, step, plain_login) => {
+                socket.plain_login = plain_login;
                 socket.exchange = matches!(step, LoginStep::Challenge(_)).then_some(exchange);
                 Input::LoginChecked { connection, step: Box::new(step) }
             }
         };
         self.core.shard.handle(now, input);
+        self.review_plain_login(now, token);
     }
 
     /// Reports the failed login of a client that has left instead of acknowledging its error.

@@ -79,6 +79,7 @@ pub struct Security {
     renewing: Mutex<()>,
     pub(crate) audit: AuditLog,
     pub(crate) failed_renewals: AtomicU64,
+    sasl_renewals: AtomicU64,
 }
 
 fn warn(listener: &str, warnings: &[String]) {
@@ -246,6 +247,7 @@ impl Security {
             renewing: Mutex::new(()),
             audit: AuditLog::start(&settings.security)?,
             failed_renewals: AtomicU64::new(0),
+            sasl_renewals: AtomicU64::new(0),
         });
         security.all_sasl().for_each(|it| security.replaced.watch(&it));
         let all = &security.configurations;
@@ -302,6 +304,12 @@ impl Security {
 
     pub(crate) fn sasl(&self, listener: &str) -> Option<Arc<SaslServer>> {
         self.configurations.sasl.get(listener).map(Renewable::get)
+    }
+
+    /// Rises when a listener's users may have changed.
+    #[inline]
+    pub(crate) fn sasl_renewals(&self) -> u64 {
+        self.sasl_renewals.load(Ordering::Acquire)
     }
 
     pub(crate) fn all_sasl(&self) -> impl Iterator<Item = Arc<SaslServer>> {
@@ -376,7 +384,10 @@ impl Security {
         let has_alterations = self.has_read_alterations.load(Ordering::SeqCst);
         let latest = self.settings();
         let settings = if self.ignores_alterations { &self.of_file } else { &latest };
+        let before = Vec::from_iter(self.all_sasl());
         let failed = self.configurations.all().filter(|it| !it.renew(settings)).count();
+        let is_new = |server| !before.iter().any(|it| Arc::ptr_eq(it, &server));
+        self.sasl_renewals.fetch_add(self.all_sasl().any(is_new).into(), Ordering::Release);
         self.failed_renewals.fetch_add(failed as u64, Ordering::Relaxed);
         self.all_sasl().for_each(|it| self.replaced.watch(&it));
         self.has_loaded_alterations.store(has_alterations, Ordering::SeqCst);

@@ -52,14 +52,16 @@ impl fmt::Debug for TokenValidator {
 }
 
 impl TokenValidator {
+    /// `is_local` says that no other machine can present a token.
     pub(in crate::sasl) fn load(
         options: &SecurityOptions,
         jaas: &JaasContext,
+        is_local: bool,
         warnings: &mut Vec<String>,
     ) -> Result<Arc<Self>, SecurityError> {
         kafka_class(options, "sasl.oauthbearer.jwt.validator.class")?;
         let Some(endpoint) = ProviderEndpoint::load(options, KEYS_URL, &module(jaas))? else {
-            return Self::unsecured(options, jaas, warnings).map(Arc::new);
+            return Self::unsecured(options, jaas, is_local, warnings).map(Arc::new);
         };
         let audiences: Vec<_> = options.list(AUDIENCE).map(str::to_owned).collect();
         let issuer = options.get(ISSUER).map(str::to_owned);
@@ -78,14 +80,16 @@ impl TokenValidator {
         }))
     }
 
-    /// Only the settings that select Kafka's unsecured validator select this one.
+    /// Only the settings that select Kafka's unsecured validator select this one. Kafka also selects
+    /// it if the URL of the keys is just forgotten, so for other machines it must be named.
     fn unsecured(
         options: &SecurityOptions,
         jaas: &JaasContext,
+        is_local: bool,
         warnings: &mut Vec<String>,
     ) -> Result<Self, SecurityError> {
-        let is_wanted =
-            kafka_class(options, SERVER_HANDLER)?.is_none_or(|it| it == UNSECURED_HANDLER);
+        let handler = kafka_class(options, SERVER_HANDLER)?;
+        let is_wanted = handler.is_none_or(|it| it == UNSECURED_HANDLER);
         // Kafka ignores a broker's JAAS line without the mechanism's prefix.
         let written = options.written("sasl.jaas.config");
         let is_ignored = jaas.place == written && !written.contains(".oauthbearer.");
@@ -93,6 +97,15 @@ impl TokenValidator {
             let problem = "OAUTHBEARER needs the URL of the identity provider's keys";
             return Err(refuse(options, KEYS_URL, problem));
         };
+        if handler.is_none() && !is_local {
+            let problem = format!(
+                "OAUTHBEARER needs the URL of the identity provider's keys, or anybody can log in as \
+                 any user. To accept unsigned tokens from other machines on purpose, set \
+                 {SERVER_HANDLER}=org.apache.kafka.common.security.oauthbearer.internals.unsecured.\
+                 {UNSECURED_HANDLER}"
+            );
+            return Err(refuse(options, KEYS_URL, &problem));
+        }
         warnings.push(format!(
             "OAUTHBEARER accepts UNSIGNED tokens, so ANYBODY can log in as any user: set {KEYS_URL}"
         ));

@@ -141,6 +141,15 @@ impl BrokerSettings {
         options
     }
 
+    /// Whether only this machine reaches a listener, and the HTTP ports that share its logins.
+    pub fn takes_only_local_logins(&self, listener: &str) -> bool {
+        let of_controller = self.cluster.iter().flat_map(|it| &it.controller_listeners);
+        let endpoints = self.listeners.iter().chain(of_controller).map(|it| &it.endpoint);
+        let mut ports = self.operation.admin_address.iter().chain(&self.operation.registry_address);
+        endpoints.filter(|it| it.name == listener).all(|it| cluster::is_loopback(&it.host))
+            && ports.all(|it| it.ip().is_loopback())
+    }
+
     /// The client properties with which this node connects to other nodes.
     pub fn client_options(&self, to: &Outgoing) -> SecurityOptions {
         let mut options = self.security_options(&to.listener, to.mechanism.as_deref());

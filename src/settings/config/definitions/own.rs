@@ -31,8 +31,8 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
     row("admin.allowed.hosts", List, Some(""), ItemsOrNone, ReadOnly, Effective,
         "Further host names under which the admin port may be requested."),
     row("security.downgrade.enable", Boolean, Some("false"), Any, ReadOnly, Effective,
-        "Whether the node may join its cluster without the ACLs, logins or TLS of the other nodes; \
-         set it for the restart that turns them off."),
+        "Whether the node may start without the ACLs of its last run, or the ACLs, logins or TLS of \
+         the other nodes; set it for the restart that turns them off."),
     row("console.enable", Boolean, Some("true"), Any, ReadOnly, Effective,
         "Whether the admin port serves the web console, and the node keeps an hour of its groups' \
          lag for it."),

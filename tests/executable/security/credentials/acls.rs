@@ -5,6 +5,7 @@ use millstream::protocol::messages::delete_acls::{DeleteAclsFilter, DeleteAclsRe
 use millstream::protocol::messages::describe_acls::DescribeAclsRequest;
 use millstream::protocol::{Array, ErrorCode};
 use millstream_testing::client::Client;
+use millstream_testing::command::finish;
 use millstream_testing::command::millstream;
 use millstream_testing::ports::free_address;
 
@@ -185,6 +186,23 @@ fn a_node_without_an_authorizer_serves_and_warns_of_acls() {
         let log = node.stop();
         assert!(log.contains("has ACLs, but this node has no authorizer.class.name"), "{log}");
     });
+}
+
+#[test]
+fn a_lone_node_drops_its_authorizer_only_on_request() {
+    for controller in [None, Some(free_address())] {
+        let mut node = TestNode::new(1, controller);
+        node.restart(OPEN);
+        assert_eq!(create(&mut node.anonymous(), &[grant("t")]), [0]);
+        node.stop();
+        for _ in 0..2 {
+            let output = finish(node.command(&[]), b"");
+            let log = String::from_utf8(output.stderr).unwrap();
+            assert!(!output.status.success() && log.contains("its last run"), "{log}");
+        }
+        node.restart(&["security.downgrade.enable=true"]);
+        node.restart(&[]);
+    }
 }
 
 #[test]

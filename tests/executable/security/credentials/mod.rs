@@ -9,6 +9,7 @@ mod users;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::process::Command;
 
 use millstream_testing::broker::{Broker, serve_command};
 use millstream_testing::client::Client;
@@ -79,11 +80,15 @@ impl TestNode {
         if let Some(broker) = self.running.take() {
             broker.kill().unwrap();
         }
+        let broker = Broker::launch(&mut self.command(settings), None).unwrap();
+        self.running.insert(broker).wait_until_serving().unwrap();
+    }
+
+    fn command(&self, settings: &[&str]) -> Command {
         let all = self.fixed.iter().map(String::as_str).chain(settings.iter().copied());
         let mut options = vec!["--cores", "2"];
         options.extend(all.flat_map(|setting| ["--set", setting]));
-        let broker = Broker::launch(&mut serve_command(None, &options), None).unwrap();
-        self.running.insert(broker).wait_until_serving().unwrap();
+        serve_command(None, &options)
     }
 
     /// Stops the node, and returns its log.

@@ -1,4 +1,4 @@
-//! A connection ends with the SCRAM user or the delegation token by which it has logged in.
+//! A connection ends with the user or the delegation token by which it has logged in.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -10,6 +10,7 @@ use millstream::protocol::messages::sasl_handshake::SaslHandshakeRequest;
 use millstream::security::connector::Connector;
 use millstream::security::sasl::salt_password;
 use millstream_testing::client::{Client, Heard};
+use millstream_testing::command::{finish, millstream};
 use millstream_testing::waiting::eventually;
 
 use super::{TestNode, alone_and_forwarded, tokens, users};
@@ -73,6 +74,18 @@ fn a_deleted_user_loses_its_connections_and_a_new_password_ends_none() {
         assert_open(&mut sam);
         assert_open(&mut by_plain);
     });
+}
+
+#[test]
+fn a_removed_plain_user_loses_its_connections() {
+    let node = TestNode::standalone(&[]);
+    let [mut alice, mut bob] = ["alice", "bob"].map(|name| node.login(name));
+    let users = "listener.name.sasl_plaintext.plain.sasl.jaas.config=\
+                 PlainLoginModule required user_bob=\"new\";";
+    let alter = ["configs", "set", "--broker", "1", users, "-b", &node.plain.to_string()];
+    assert!(finish(millstream(&alter), b"").status.success());
+    eventually(|| alice.call(0, &ApiVersionsRequest::default()).is_ok(), |is_open| !is_open);
+    assert_open(&mut bob);
 }
 
 #[test]

@@ -157,6 +157,22 @@ fn unsigned_tokens_need_the_settings_of_kafkas_unsecured_validator() {
 }
 
 #[test]
+fn other_machines_send_unsigned_tokens_only_to_a_validator_that_is_named() {
+    let prefix = "listener.name.outer.oauthbearer.sasl";
+    let jaas = format!("{ENABLED}\n{prefix}.jaas.config=OAuthBearerLoginModule required;");
+    for open in [
+        "listeners=OUTER://:9092,INNER://127.0.0.1:9094",
+        "admin.listen=0.0.0.0:9644",
+        "schema.registry.listen=0.0.0.0:8081",
+    ] {
+        let refused = refusal(&format!("{jaas}\n{open}"));
+        assert_has(&refused, "jwks.endpoint.url");
+        let (_, cure) = refused.rsplit_once(" set ").unwrap();
+        assert_has(&server(&format!("{jaas}\n{open}\n{cure}")).warnings[0], "UNSIGNED");
+    }
+}
+
+#[test]
 fn spaces_are_part_of_a_users_name() {
     let jaas = "listener.name.outer.oauthbearer.sasl.jaas.config=OAuthBearerLoginModule required;";
     let server = server(&format!("{ENABLED}\n{jaas}"));
