@@ -5,8 +5,8 @@ use crate::config::{AuthorizerSettings, SecuritySettings};
 use crate::metadata::{Image, MetadataRecord, resource_type};
 use crate::protocol::messages::metadata_records::AccessControlEntryRecord;
 
-/// Stored while a standalone broker has an authorizer. A member's registration says that instead.
-const ENFORCED: &str = "millstream.has.authorizer";
+/// Stored while a standalone broker enforces ACLs. A member's registration says that instead.
+pub(super) const ENFORCED: &str = "millstream.enforces.acls";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum EnforcementGap {
@@ -67,9 +67,9 @@ pub fn dropped_authorizer(image: &Image, security: &SecuritySettings) -> Option<
     )
 }
 
-/// The record by which a starting standalone broker notes whether it has an authorizer.
+/// The record by which a starting standalone broker notes whether it enforces ACLs.
 pub fn note_authorizer(image: &Image, security: &SecuritySettings) -> Option<MetadataRecord> {
-    let value = security.authorizer.as_ref().map(|_| "true");
+    let value = security.authorizer.as_ref().filter(|it| it.enforces).map(|_| "true");
     let is_due = image.bucket_setting(ENFORCED) != value;
     (is_due && dropped_authorizer(image, security).is_none())
         .then(|| MetadataRecord::setting(resource_type::BUCKET, "", ENFORCED, value))

@@ -16,6 +16,7 @@
 
 use std::collections::BTreeMap;
 
+use super::enforcement::ENFORCED;
 use crate::config::{BrokerSettings, Endpoint, SecurityProtocol};
 use crate::metadata::{Broker, ControllerNode, FeatureRanges, Image, MILLSTREAM_REPLICATION};
 use crate::types::NodeId;
@@ -235,7 +236,10 @@ impl Applicant {
             Some(_) => cluster.brokers.get(&self.id).map(|it| &it.features),
             None => cluster.controllers.get(&self.id).map(|it| &it.features),
         };
-        if last.is_some_and(|last| AclStrictness::promised(last, cluster) <= own) {
+        let is_secured_founder =
+            last.is_some_and(BTreeMap::is_empty) && cluster.bucket_setting(ENFORCED).is_some();
+        let has_enforced = is_secured_founder || last.and_then(AclStrictness::declared) > Some(own);
+        if !has_enforced && last.is_some_and(|last| AclStrictness::promised(last, cluster) <= own) {
             return None;
         }
         let brokers = cluster.brokers.values().map(|it| (it.id, &it.features));
@@ -245,7 +249,6 @@ impl Applicant {
         });
         let Some((other, _)) = stricter else {
             // The only node of a cluster, or its last one with an authorizer.
-            let has_enforced = last.and_then(AclStrictness::declared) > Some(own);
             return (has_enforced && own == AclStrictness::Ignores && cluster.has_acls()).then(|| {
                 "its last run enforced the cluster's ACLs, and this one would serve every request to \
                  every client. Set authorizer.class.name=\

@@ -78,9 +78,14 @@ impl PartitionRules<'_> {
     /// Whether the election has the reports that it waits for. `None` if it waits for none.
     fn has_enough_logs(&self, state: &PartitionState, logs: &ReportedLogs<'_>) -> Option<bool> {
         let candidates = self.candidates(state).filter(|it| self.needs_logs(state, it))?;
+        // A clean stop does not end an earlier doubt, which the witnesses stand for.
+        let is_trusted = |replica: &NodeId| match state.witnesses() {
+            [] => self.is_beyond_doubt(*replica, logs),
+            _ => logs.iter().any(|(sender, log)| sender == replica && log.was_in_sync),
+        };
         let needs_no_majority = self.settings.allows_unclean
             || candidates.group != CandidateGroup::LastLeader
-                && candidates.replicas.iter().any(|it| self.is_beyond_doubt(*it, logs));
+                && candidates.replicas.iter().any(is_trusted);
         let has_majority = 2 * logs.len() > state.replicas.len();
         Some(self.unreported(state, logs).is_none() && (needs_no_majority || has_majority))
     }

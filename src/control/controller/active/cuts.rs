@@ -6,6 +6,7 @@
 
 use super::ActiveController;
 use super::election::PartitionRules;
+use crate::config::asks_for_tiering;
 use crate::metadata::{NO_LEADER, PartitionState};
 use crate::types::{LeaderEpoch, NodeId, Offset, TopicPartition};
 
@@ -23,7 +24,10 @@ impl ActiveController {
         let image = self.head();
         let directory = before.directory_of(next.leader);
         let is_emptied = !image.brokers.get(&next.leader)?.has_online_directory(directory);
-        if !is_emptied && !next.is_recovering {
+        // A tiered only replica continues after the bucket's records, whose end is not known here.
+        let is_refilled =
+            next.replicas.len() == 1 && asks_for_tiering(&image.topic(id.topic)?.settings);
+        if is_refilled || !is_emptied && !next.is_recovering {
             return None;
         }
         let rules = PartitionRules::new(image, image.topic(id.topic)?, self.defaults);

@@ -289,9 +289,7 @@ impl<'a> PartitionRules<'a> {
                 !state.witnesses().is_empty() || is_doubted && state.replicas.len() > 1
             }
             // Even a single candidate's log is needed: groups go back to its end.
-            CandidateGroup::LastLeader => true,
-            // An only replica is in this group only if it is empty.
-            CandidateGroup::Any => state.replicas.len() > 1,
+            CandidateGroup::LastLeader | CandidateGroup::Any => true,
         };
         is_open && self.reports_logs(replicas[0])
     }

@@ -1,9 +1,7 @@
 //! Builds the metadata with which a cluster continues after it has lost the majority of its
 //! controllers.
 
-use crate::metadata::{
-    ELIGIBLE_LEADERS_VERSION, Image, MILLSTREAM_LOG_REPORTS, NO_LEADER, PartitionState,
-};
+use crate::metadata::{ELIGIBLE_LEADERS_VERSION, Image, NO_LEADER, PartitionState};
 use crate::types::{LeaderEpoch, NodeId, ProducerId};
 
 /// The amount by which a quorum recovery raises leader and partition epochs. It must exceed any
@@ -50,10 +48,6 @@ impl Image {
     pub fn recovery_records(&self, survivor: NodeId) -> Vec<Vec<u8>> {
         let mut image = self.clone();
         let tracks_eligible = self.feature_level(ELIGIBLE_LEADERS_VERSION) > 0;
-        let of_brokers = self.brokers.values().map(|it| &it.features);
-        let mut features = of_brokers.chain(self.controllers.values().map(|it| &it.features));
-        let compares_logs =
-            tracks_eligible && features.all(|it| it.contains_key(MILLSTREAM_LOG_REPORTS));
         for broker in image.brokers.values_mut() {
             broker.is_fenced = true;
         }
@@ -61,9 +55,7 @@ impl Image {
             let state = image.partition_mut(id).expect("the copy has the same partitions");
             state.await_survivors(survivor, tracks_eligible);
             // A replica may have fallen behind after the end of the surviving metadata.
-            if compares_logs {
-                state.doubt_all_replicas();
-            }
+            state.doubt_all_replicas();
         }
         let next = self.next_producer_id.get().saturating_add(PRODUCER_ID_LEAP);
         image.next_producer_id = ProducerId::new(next);

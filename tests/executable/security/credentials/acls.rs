@@ -206,6 +206,17 @@ fn a_lone_node_drops_its_authorizer_only_on_request() {
 }
 
 #[test]
+fn a_standalone_broker_founds_no_cluster_without_its_authorizer() {
+    let mut node = TestNode::standalone(OPEN);
+    assert_eq!(create(&mut node.anonymous(), &[grant("t")]), [0]);
+    node.stop();
+    let mut command = node.command(&[]);
+    command.args(["--cluster", "--controller-listen", &free_address().to_string()]);
+    let log = String::from_utf8(finish(command, b"").stderr).unwrap();
+    assert!(log.contains("its last run"), "{log}");
+}
+
+#[test]
 fn a_broker_joins_with_more_acls_than_fit_in_one_journal_entry() {
     let address = free_address();
     let [mut controller, mut broker] = [1, 2].map(|id| TestNode::new(id, Some(address)));

@@ -143,14 +143,16 @@ fn a_snapshot_that_is_stopped_cleanly_is_still_compared() {
 }
 
 #[test]
-fn a_snapshot_that_hands_another_partition_over_keeps_its_witnesses() {
+fn a_snapshot_that_hands_another_partition_over_is_still_compared() {
     let (mut bench, id) = ControlBench::after_outage(1);
     bench.crash_and_report(id, 1, committed(1000));
     bench.create("other", 1, 1).unwrap();
     while !bench.beat(1, |it| it.wants_shutdown = true).may_shut_down {}
     bench.restart(1, false, |_| ());
     bench.report(id, 1, committed(1000));
-    assert_eq!(bench.lead(id), (1, vec![2, 3]));
+    assert_eq!(bench.lead(id).0, -1);
+    bench.crash_and_report(id, 2, committed(2000));
+    assert_eq!(bench.lead(id).0, 2);
 }
 
 #[test]
@@ -188,6 +190,8 @@ fn a_late_witness_takes_over_from_a_snapshot_also_after_restarts() {
     bench.fail_over(&[]);
     bench.restart(1, false, |_| ());
     bench.report(id, 1, committed(1000));
+    assert_eq!(bench.lead(id).0, -1, "it waits for its witnesses once more");
+    bench.pass(9, &[1]);
     assert_eq!(bench.lead(id), (1, vec![2, 3]));
 
     bench.crash_and_report(id, 3, committed(2000));
