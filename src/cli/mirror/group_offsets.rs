@@ -22,14 +22,15 @@ const ASKED_PARTITIONS_MAX: usize = 1000;
 /// The source's offsets at one moment, which the target has to reach.
 #[derive(Debug)]
 pub(super) struct GroupSnapshot {
-    pub(super) taken: Instant,
     kinds: BTreeMap<String, PositionKind>,
     /// The offsets that have not been found at the target yet.
     awaited: BTreeMap<String, PartitionOffsets>,
     /// Groups whose offsets an open transaction may change, with the ends of their partitions.
     pending: BTreeMap<String, PartitionOffsets>,
     /// Groups with a higher offset here. They have moved first, or the source's offset has just fallen.
-    pub(super) ahead: BTreeSet<String>,
+    ahead: BTreeMap<String, PartitionOffsets>,
+    /// The time at which the last of those groups was found.
+    ahead_since: Option<Instant>,
 }
 
 /// Lists the source's groups that may have offsets in the partitions of `ends`.
@@ -87,11 +88,11 @@ impl GroupSnapshot {
         ends: &PartitionOffsets,
         plan: &mut MirrorPlan,
     ) -> Result<Self, CliError> {
-        let (taken, source) = (Instant::now(), &mut sides.source);
+        let source = &mut sides.source;
         let listed = list_source_groups(source, ends).map_err(at_source)?;
         let kinds = listed.iter().map(|it| (it.id.clone(), PositionKind::of(it))).collect();
         let (awaited, pending, ahead) = Default::default();
-        let mut snapshot = Self { taken, kinds, awaited, pending, ahead };
+        let mut snapshot = Self { kinds, awaited, pending, ahead, ahead_since: None };
         let (mut active, mut excluded) = (Vec::new(), Vec::new());
         for group in listed {
             let is_taken = mirror.takes_group(&group.id);
@@ -190,7 +191,6 @@ impl GroupSnapshot {
         plan: &mut MirrorPlan,
     ) -> Result<Option<String>, CliError> {
         for (group, ends) in core::mem::take(&mut self.pending) {
-            self.taken = Instant::now();
             self.read(&mut sides.source, &group, ends).map_err(at_source)?;
         }
         let skipped = self.skip_those_in_use(&mut sides.target, losses)?;
@@ -206,15 +206,62 @@ impl GroupSnapshot {
                 let present = kind.at_source(&mut sides.source, &group).map_err(at_source)?;
                 self.awaited.insert(group, within(&wanted, present));
             } else if orders.iter().any(|it| it.is_gt()) {
-                // The group may have committed at the source since the snapshot.
-                let present = kind.at_source(&mut sides.source, &group).map_err(at_source)?;
-                self.ahead.extend(
-                    wanted.keys().any(|at| copied.get(at) > present.get(at)).then_some(group),
-                );
+                self.ahead.insert(group, wanted);
+                self.ahead_since = Some(Instant::now());
             }
         }
         let uncopied = || naming("group offsets are not copied yet", self.awaited.keys());
         Ok(self.pending_transactions().or_else(uncopied))
+    }
+
+    /// Whether the group has a higher offset here in one of `partitions`. The source is read last,
+    /// since the group may still commit there.
+    fn is_ahead(
+        &self,
+        sides: &mut MirrorSides,
+        group: &str,
+        partitions: &PartitionOffsets,
+    ) -> Result<bool, CliError> {
+        let kind = self.kinds[group];
+        let here = kind.here(&mut sides.target, group)?;
+        let there = kind.at_source(&mut sides.source, group).map_err(at_source)?;
+        Ok(partitions.keys().any(|at| there.get(at).is_some_and(|it| here.get(at) > Some(it))))
+    }
+
+    /// For a plan, the awaited groups that are ahead here at this moment.
+    pub(super) fn ahead_now(&self, sides: &mut MirrorSides) -> Result<Vec<String>, CliError> {
+        let mut found = Vec::new();
+        for group in groups::list(&mut sides.target)? {
+            if let Some(wanted) = self.awaited.get(&group.id)
+                && self.is_ahead(sides, &group.id, wanted)?
+            {
+                found.push(group.id);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Waits for the brokers to lower the groups that [`Self::obstacle`] has found ahead. One that
+    /// outlasts a complete round would skip records, which is a loss. `round_began` is the start of
+    /// the last such round.
+    pub(super) fn ahead_obstacle(
+        &mut self,
+        sides: &mut MirrorSides,
+        round_began: Option<Instant>,
+        losses: &AcceptedLosses,
+        plan: &mut MirrorPlan,
+    ) -> Result<Option<String>, CliError> {
+        for (group, wanted) in core::mem::take(&mut self.ahead) {
+            if self.is_ahead(sides, &group, &wanted)? {
+                self.ahead.insert(group, wanted);
+            }
+        }
+        if round_began < self.ahead_since {
+            return Ok(naming("groups are ahead of the source here", self.ahead.keys()));
+        }
+        losses.check(SwitchLoss::GroupOffsets, self.ahead.keys(), plan)?;
+        self.ahead.clear();
+        Ok(None)
     }
 }
 
@@ -259,7 +306,7 @@ pub(super) fn note_late_commits(
     }
 }
 
-/// A mirror lowers only the offsets that it has seen fall, so the old source would keep its own
+/// A mirror does not lower the commits of clients, so the old source would keep its own offsets
 /// for a group that was rewound since the switch. Share groups follow without that.
 pub(super) fn lower_at_source(
     sides: &mut MirrorSides,

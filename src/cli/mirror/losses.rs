@@ -9,7 +9,7 @@ use crate::cli::CliError;
 pub(super) enum SwitchLoss {
     /// A topic has fewer replicas here than at the source, or a lower min.insync.replicas
     Replicas,
-    /// A group that is in use here keeps other offsets than it has at the source
+    /// A group that is in use here, or is ahead here, keeps other offsets than it has at the source
     GroupOffsets,
 }
 
@@ -24,7 +24,9 @@ impl SwitchLoss {
     pub(super) fn problem(self) -> &'static str {
         match self {
             Self::Replicas => "topics are less safe here than at the source",
-            Self::GroupOffsets => "groups are in use here, and do not get the source's offsets",
+            Self::GroupOffsets => {
+                "groups are in use or ahead here, and do not get the source's offsets"
+            }
         }
     }
 
@@ -35,8 +37,9 @@ impl SwitchLoss {
                  replicas"
             }
             Self::GroupOffsets => {
-                "stop their consumers here, or add --accept-loss group-offsets to keep the offsets \
-                 that they have here"
+                "stop their consumers here and lower their offsets with `millstream groups \
+                 reset-offsets`, or add --accept-loss group-offsets to keep the offsets that they \
+                 have here"
             }
         }
     }

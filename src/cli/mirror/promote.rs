@@ -115,6 +115,10 @@ pub(super) fn describe_waits(
         &groups.skip_those_in_use(&mut sides.target, losses)?,
         plan,
     );
+    plan.note_all(
+        "groups that are ahead here need --accept-loss group-offsets, unless the brokers lower them",
+        groups.ahead_now(sides)?,
+    );
     plan.note_all("the switch waits", groups.pending_transactions());
     Ok(())
 }

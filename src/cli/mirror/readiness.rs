@@ -28,7 +28,7 @@ use crate::types::Uuid;
 pub(super) struct CopySurvey {
     pub(super) status: MirrorStatus,
     /// Every broker has completed a round of group offsets that began after this time.
-    offsets_copied: Option<Instant>,
+    pub(super) offsets_copied: Option<Instant>,
     /// The start of the last round that found all settings and ACLs in place.
     pub(super) settings_copied: Option<Instant>,
     pub(super) source_ends: PartitionOffsets,
@@ -247,10 +247,6 @@ pub(super) fn await_ready(
         };
         Ok(reason.map(|it| with_problems(it, &survey.status)))
     })?;
-    plan.note_all(
-        "groups that keep their higher offsets here",
-        quiet.groups.iter().flat_map(|it| &it.ahead),
-    );
     Ok(quiet.ends)
 }
 
@@ -280,12 +276,11 @@ impl QuietPeriod {
             // Reading many groups takes time, so another survey precedes the switch.
             return Ok(reason.or_else(|| Some("the ends have to be read once more".to_owned())));
         }
+        if let Some(reason) = groups.ahead_obstacle(sides, survey.offsets_copied, losses, plan)? {
+            return Ok(Some(reason));
+        }
         // A complete round covers fallen offsets. Topics outside the scope can delay it.
-        let needed = if groups.ahead.is_empty() {
-            scope.is_whole().then_some(self.since)
-        } else {
-            Some(groups.taken)
-        };
+        let needed = scope.is_whole().then_some(self.since);
         Ok((survey.offsets_copied < needed)
             .then(|| "the last copy of group offsets is not complete".to_owned()))
     }

@@ -401,6 +401,11 @@ impl Reversal<'_> {
             GroupSnapshot::take(&mut self.sides, &stage.forward.settings, &ends, &mut self.plan)?;
         groups.ignore_pending(&mut self.sides.source).map_err(at_source)?;
         self.limit.wait(|| groups.obstacle(&mut self.sides, self.losses, &mut self.plan))?;
+        self.limit.wait(|| {
+            let round_began =
+                CopySurvey::take(&mut self.sides, scope, &mut self.plan)?.offsets_copied;
+            groups.ahead_obstacle(&mut self.sides, round_began, self.losses, &mut self.plan)
+        })?;
         let topics = stage.topics(|_, _| true);
         let source = &mut self.sides.source;
         mirrored::alter_mirror(source, &scope.name, way_back, ChangeMode::Apply)

@@ -14,16 +14,13 @@ pub(crate) fn check(offset: i64, sent: i64, copy: &LogHistory) -> Result<(), Str
     }
 }
 
-/// `has_fallen` tells that the source's offset fell. A target that took over the group meanwhile
-/// keeps its higher one.
 pub(crate) fn check_end(
     offset: Option<i64>,
     at_source: Option<i64>,
-    has_fallen: bool,
     copy: &LogHistory,
 ) -> Result<(), String> {
     let wanted = at_source.map(|it| it.min(copy.high_watermark.get()));
-    if offset == wanted || (has_fallen && offset > wanted) {
+    if offset == wanted {
         Ok(())
     } else {
         Err(format!("has the group offset {offset:?}, not {wanted:?}"))

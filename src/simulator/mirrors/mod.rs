@@ -63,8 +63,6 @@ pub(crate) struct SiteModel {
     pub(crate) last_refusal: Option<String>,
     /// The offsets of the audited group: the last sent at the origin, the last read at a target.
     pub(crate) offsets: BTreeMap<TopicPartition, i64>,
-    /// The partitions whose audited offset was seen to fall, at a target.
-    pub(crate) fallen_offsets: BTreeSet<TopicPartition>,
     /// The partitions that have acknowledged a batch of the site's own producer.
     pub(crate) written: BTreeSet<TopicPartition>,
     /// Set once the copies are final, so that the reader begins its last pass.

@@ -10,6 +10,7 @@ use millstream_wire::protocol::messages::offset_commit::{
 };
 use millstream_wire::protocol::messages::offset_fetch::OffsetFetchRequest;
 
+use super::commands::{expect, mirrored, start};
 use super::{await_text, create_mirror, run};
 
 const METADATA: &str = "position";
@@ -84,4 +85,36 @@ fn offsets_follow_up_to_the_high_watermark_until_their_topic_switches() {
         await_offset(&target, later, (0, -1));
     }
     await_offset(&target, "moved", (1, -1));
+}
+
+#[test]
+fn a_rewind_reaches_the_end_of_a_chain_whose_brokers_have_restarted() {
+    let (source, mut middle) = mirrored(&["t"]);
+    let mut last = start("");
+    create_mirror(&middle, &last, "");
+    commit(&source, "g", "t", 1);
+    await_offset(&last, "g", (1, -1));
+    middle.kill();
+    last.kill();
+    commit(&source, "g", "t", 0);
+    middle.restart();
+    await_offset(&middle, "g", (0, -1));
+    last.restart();
+    await_offset(&last, "g", (0, -1));
+}
+
+#[test]
+fn a_group_that_is_ahead_here_holds_up_a_switch_until_the_loss_is_named() {
+    let (source, target) = mirrored(&["t"]);
+    commit(&source, "g", "t", 0);
+    await_offset(&target, "g", (0, -1));
+    commit(&target, "g", "t", 1);
+    expect(&target, "mirror promote m", 0, "unless the brokers lower them: g");
+    let (promote, loss) = ("mirror promote m --quiet-for 0 --execute", "the source's offsets: g");
+    for line in [promote, "mirror reverse m --execute"] {
+        expect(&target, line, 1, loss);
+    }
+    source.produce(&["t"], b"still writable\n");
+    expect(&target, &format!("{promote} --accept-loss group-offsets"), 0, loss);
+    await_offset(&target, "g", (1, 0));
 }

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use super::fetching::OffsetFetches;
 use super::shares::ShareCopier;
 use super::{MEMORY_BYTES_MAX, OffsetRound, OffsetWait, TOO_MANY, coordinator_of};
-use crate::coordinator::group::{CopiedOffset, GroupError, OffsetCopy, Request, Response};
+use crate::coordinator::group::{
+    CopiedOffset, GroupError, OffsetCopy, OffsetLowering, Request, Response,
+};
 use crate::mirror::rounds::source::metadata_call;
 use crate::mirror::rounds::{RoundProgress, SyncFacts, SyncOutput};
 use crate::planted::{Bug, planted};
@@ -93,7 +95,8 @@ impl OffsetCommits {
         (group, offsets): GroupPiece,
     ) {
         let Some((id, _)) = coordinator_of(facts, &group) else { return round.fail_silently() };
-        let falls = offsets.iter().filter(|it| it.may_lower).map(|it| it.id).collect();
+        let falls = offsets.iter().filter(|it| it.lowers == OffsetLowering::All);
+        let falls = falls.map(|it| it.id).collect();
         let wait = OffsetWait::Copy { group: Arc::clone(&group), rows: offsets.len(), falls };
         self.rows_in_flight += offsets.len();
         self.requests_in_flight += 1;
@@ -125,6 +128,10 @@ impl OffsetCommits {
                     round.skip(format_args!(
                         "group {shown} keeps offsets that are above the source's"
                     ));
+                }
+                if compared.has_waiting_fall {
+                    let reason = "have fallen, and wait for a check of the records";
+                    round.hold_back(None, format_args!("offsets of group {shown} {reason}"));
                 }
                 let in_use: BTreeSet<Uuid> =
                     compared.in_use.iter().map(|it| it.topic).collect_tree();

@@ -1,5 +1,5 @@
-//! The source's offsets in earlier rounds. They show which offsets have fallen, and how long a
-//! transaction has kept an offset pending.
+//! The source's offsets in earlier rounds. They show how long a transaction has kept an offset
+//! pending, and which offsets have fallen, so that even a client's commit here is lowered.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::fetching::{FetchedOffsets, SourceOffsetRow};
 use super::{MEMORY_BYTES_MAX, OffsetRound, TOO_MANY, coordinator_of, fail_group};
 use crate::config::{MirrorState, StopCause, TopicMirror};
-use crate::coordinator::group::CopiedOffset;
+use crate::coordinator::group::{CopiedOffset, OffsetLowering};
 use crate::mirror::rounds::SyncFacts;
 use crate::protocol::ErrorCode;
 use crate::types::{Instant, Offset, PartitionIndex, TopicPartition, Uuid};
@@ -28,6 +28,8 @@ struct SeenOffset {
     stable_at: Option<Instant>,
     /// Until then, the offset may belong to a recreated topic.
     doubted_until: Instant,
+    /// Until then, the same holds for a fall that has happened before the offset was first read.
+    unchecked_until: Instant,
 }
 
 #[derive(Debug, Default)]
@@ -138,15 +140,12 @@ impl OffsetHistory {
                         round.fail(TOO_MANY);
                         break;
                     }
-                    let seen = group.offsets.entry(id).or_default();
+                    let seen =
+                        group.offsets.entry(id).or_insert_with(|| SeenOffset::new(facts, copy));
                     if seen.update(facts, round, (name, copy), row, is_stable) {
                         let (offset, metadata) = (Offset::new(row.offset), row.metadata.to_owned());
-                        offsets.push(CopiedOffset {
-                            id,
-                            offset,
-                            metadata,
-                            may_lower: seen.has_fallen,
-                        });
+                        let lowers = seen.lowers(facts.now.instant);
+                        offsets.push(CopiedOffset { id, offset, metadata, lowers });
                     }
                 }
                 Some(ErrorCode::UnstableOffsetCommit) if is_stable => has_pending = true,
@@ -171,6 +170,21 @@ impl OffsetHistory {
 }
 
 impl SeenOffset {
+    fn new(facts: &SyncFacts<'_>, copy: &TopicMirror) -> Self {
+        let doubt = (copy.source_topic == Uuid::ZERO).then(|| facts.end_of_doubt());
+        Self { unchecked_until: doubt.unwrap_or_default(), ..Self::default() }
+    }
+
+    fn lowers(&self, now: Instant) -> OffsetLowering {
+        if self.has_fallen {
+            OffsetLowering::All
+        } else if now < self.unchecked_until {
+            OffsetLowering::Nothing
+        } else {
+            OffsetLowering::Copies
+        }
+    }
+
     /// Returns whether the row is to be copied.
     fn update(
         &mut self,

@@ -51,7 +51,7 @@ pub enum OffsetWait {
     End(TopicPartition),
     ShareStarts(Arc<str>),
     ShareCopy(Arc<str>, ShareStarts),
-    /// A comparison or a commit of `rows` offsets, of which `falls` may be lowered.
+    /// A comparison or a commit of `rows` offsets, of which `falls` were seen to fall.
     Copy {
         group: Arc<str>,
         rows: usize,

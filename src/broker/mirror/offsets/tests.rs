@@ -5,7 +5,8 @@ use core::time::Duration;
 use super::OffsetCopier;
 use crate::config::TopicMirror;
 use crate::coordinator::group::{
-    ConsumerHeartbeatRequest, CopiedOffset, FetchGroup, FetchRequest, OffsetCopy, Request, Response,
+    CommitPartition, CommitRequest, CommitTopic, ConsumerHeartbeatRequest, CopiedOffset,
+    FetchGroup, FetchRequest, OffsetCopy, OffsetLowering, Request, Response,
 };
 use crate::mirror::rounds::fixture::{
     RoundFixture, SOURCE_ID, ScriptedSource, encoded, metadata_response,
@@ -21,7 +22,7 @@ use crate::protocol::messages::offset_fetch::{
     OffsetFetchRequest, OffsetFetchResponse, OffsetFetchResponsePartition, OffsetFetchResponseTopic,
 };
 use crate::protocol::{ApiKey, Array, ErrorCode, Message as _};
-use crate::types::{Offset, Uuid};
+use crate::types::{LeaderEpoch, Offset, Uuid};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
@@ -162,9 +163,30 @@ impl OffsetFixture {
         groups[0].topics.as_ref().unwrap().first()?.partitions[0].offset.map(Offset::get)
     }
 
+    /// Commits as a client of the target.
     fn write_directly(&mut self, offset: i64) {
+        let id = self.image.partition_named("t", 0).unwrap().0;
+        let partitions = vec![CommitPartition {
+            partition: id.partition,
+            offset: Offset::new(offset),
+            leader_epoch: LeaderEpoch::UNKNOWN,
+            metadata: None,
+        }];
+        self.ask(Request::Commit(CommitRequest {
+            group: "0".to_owned(),
+            generation: -1,
+            knows_epochs: true,
+            member_id: String::new(),
+            instance_id: None,
+            retention: None,
+            topics: vec![CommitTopic { name: "t".to_owned(), id: id.topic, partitions }],
+        }));
+    }
+
+    fn copy_directly(&mut self, offset: i64) {
         let (id, offset) = (self.image.partition_named("t", 0).unwrap().0, Offset::new(offset));
-        let offsets = vec![CopiedOffset { id, offset, metadata: String::new(), may_lower: true }];
+        let (metadata, lowers) = (String::new(), OffsetLowering::All);
+        let offsets = vec![CopiedOffset { id, offset, metadata, lowers }];
         self.ask(Request::CopyOffsets(OffsetCopy {
             group: "0".into(),
             offsets,
@@ -210,7 +232,7 @@ fn offsets_follow_the_high_watermark_and_are_written_once() {
 }
 
 #[test]
-fn only_a_fall_at_the_source_lowers_an_offset_and_only_once() {
+fn only_a_fall_at_the_source_lowers_a_commit_here_and_only_once() {
     let mut it = OffsetFixture::copied();
     it.write_directly(90);
     assert_eq!(it.after_commit_of(60), Some(90));
@@ -224,6 +246,31 @@ fn only_a_fall_at_the_source_lowers_an_offset_and_only_once() {
 }
 
 #[test]
+fn a_copied_offset_falls_with_its_source_across_a_restart_and_a_commit_here_stays() {
+    let mut it = OffsetFixture::copied();
+    it.restart_rounds();
+    assert_eq!(it.after_commit_of(20), Some(20));
+    it.write_directly(90);
+    it.restart_rounds();
+    assert_eq!(it.after_commit_of(10), Some(90));
+    it.write_directly(10);
+    assert_eq!(it.after_commit_of(10), Some(10));
+    it.restart_rounds();
+    assert_eq!(it.after_commit_of(5), Some(5), "an equal commit has become a copy");
+}
+
+#[test]
+fn without_topic_ids_a_fall_across_a_restart_waits_for_the_checks_of_the_records() {
+    let mut it = OffsetFixture::copied();
+    it.set(TopicMirror::SOURCE_TOPIC, "");
+    it.restart_rounds();
+    assert_eq!(it.after_commit_of(20), Some(50));
+    assert!(!it.completes_rounds());
+    it.run_seconds(20);
+    assert_eq!(it.offset(), Some(20));
+}
+
+#[test]
 fn a_group_is_skipped_only_for_the_topics_that_its_members_read_here() {
     let mut it = OffsetFixture::copied();
     it.heartbeat(0, "other");
@@ -233,7 +280,7 @@ fn a_group_is_skipped_only_for_the_topics_that_its_members_read_here() {
     assert_eq!([10, 40].map(|offset| it.after_commit_of(offset)), [Some(50); 2]);
     assert!(it.run_seconds(0).skipped[0].contains("group 0 is not copied for topic t"));
     it.heartbeat(-1, "t");
-    assert_eq!([40, 70].map(|offset| it.after_commit_of(offset)), [Some(50), Some(70)]);
+    assert_eq!([40, 70].map(|offset| it.after_commit_of(offset)), [Some(40), Some(70)]);
     it.source.protocol_type = "share";
     assert!(it.run_seconds(6).skipped[0].contains("share group 0 is not copied"));
 }
@@ -313,7 +360,7 @@ fn only_copying_partitions_take_offsets() {
     for (name, value) in states.into_iter().chain([(TopicMirror::STOPPED, "0:truncated:1:0")]) {
         let mut it = OffsetFixture::copied();
         it.set(name, value);
-        it.write_directly(60);
+        it.copy_directly(60);
         assert_eq!(it.after_commit_of(70), Some(50), "{value}");
     }
 }

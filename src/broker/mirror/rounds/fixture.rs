@@ -156,6 +156,12 @@ impl<W: RoundWork, S: ScriptedSource> RoundFixture<W, S> {
         self.feed(|it, facts| it.metadata_changed(facts, &all));
     }
 
+    /// Forgets all that the rounds have seen, as a broker does that restarts or takes over.
+    pub(crate) fn restart_rounds(&mut self) {
+        self.rounds = SyncRounds::default();
+        self.apply(Vec::new());
+    }
+
     fn feed(&mut self, input: impl FnOnce(&mut SyncRounds<W>, &SyncFacts<'_>)) {
         let Self { now, image, topics, mirror, rounds, .. } = self;
         let (node, any_source) = (NodeId::new(0), &Address { port: 1, ..Address::default() });

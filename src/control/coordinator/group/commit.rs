@@ -69,6 +69,7 @@ impl Group {
                     commit_timestamp: time,
                     expire_timestamp,
                     topic_id: topic.id,
+                    is_copied: false,
                 });
                 if planted(Bug::ShowOffsetsEarly) {
                     self.offsets.set(&topic.name, offset.partition, value.clone());

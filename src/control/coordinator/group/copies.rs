@@ -1,5 +1,8 @@
 //! Offsets that a mirror copies from another cluster. The checks and the append are one step, so no
 //! member can join, and no topic can begin its switch, between them.
+//!
+//! The record of a copied offset says that a mirror wrote it, so any coordinator knows that it may
+//! lower it. A client's commit replaces that record, and is then the group's own progress.
 
 use core::cmp::Ordering;
 use std::sync::Arc;
@@ -29,17 +32,29 @@ pub struct CopiedOffset {
     pub offset: Offset,
     /// The source has accepted it, so `offset.metadata.max.bytes` does not apply.
     pub metadata: String,
-    /// Set if the source's offset has fallen.
-    pub may_lower: bool,
+    pub lowers: OffsetLowering,
+}
+
+/// The higher offsets here that a copied offset replaces.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum OffsetLowering {
+    /// The source's offset may belong to a recreated topic.
+    Nothing,
+    /// Those that a mirror has written.
+    Copies,
+    /// Also a client's commit, since the source's offset was seen to fall.
+    All,
 }
 
 /// The result of a comparison; empty after a commit.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ComparedOffsets {
-    /// The offsets that a commit would write, and all that may be lowered.
+    /// The offsets that a commit would write, and all that lower any other.
     pub differing: Vec<CopiedOffset>,
     /// Whether the group keeps a higher offset of its own.
     pub is_ahead: bool,
+    /// Whether a higher copied offset stays because of [`OffsetLowering::Nothing`].
+    pub has_waiting_fall: bool,
     /// The partitions that are left out, because the group's members here read their topic.
     pub in_use: Vec<TopicPartition>,
 }
@@ -48,8 +63,13 @@ impl CopiedOffset {
     fn replaces(&self, held: Option<&Committed>) -> bool {
         held.is_none_or(|held| match self.offset.cmp(&held.offset) {
             Ordering::Greater => true,
-            Ordering::Equal => self.metadata != held.metadata,
-            Ordering::Less => self.may_lower,
+            // An equal offset becomes a copy. Earlier releases and restores do not mark theirs.
+            Ordering::Equal => self.metadata != held.metadata || !held.is_copied,
+            Ordering::Less => match self.lowers {
+                OffsetLowering::Nothing => false,
+                OffsetLowering::Copies => held.is_copied,
+                OffsetLowering::All => true,
+            },
         })
     }
 }
@@ -102,7 +122,7 @@ fn is_read_here(group: &Group, topic: &str) -> bool {
 }
 
 fn compare(group: &Group, image: &Image, mut offsets: Vec<CopiedOffset>) -> ComparedOffsets {
-    let (mut is_ahead, mut in_use) = (false, Vec::new());
+    let (mut is_ahead, mut has_waiting_fall, mut in_use) = (false, false, Vec::new());
     offsets.retain(|it| {
         let Some(topic) = image.topic(it.id.topic) else { return false };
         if is_read_here(group, &topic.name) {
@@ -112,10 +132,14 @@ fn compare(group: &Group, image: &Image, mut offsets: Vec<CopiedOffset>) -> Comp
         let held = group.offsets.get(&topic.name, it.id.partition);
         let held = held.map(|held| held.after_cuts(image, &topic.name, it.id.partition));
         let held = held.as_deref();
-        is_ahead |= !it.may_lower && held.is_some_and(|held| held.offset > it.offset);
-        it.may_lower || it.replaces(held)
+        let replaces = it.replaces(held);
+        if let Some(kept) = held.filter(|held| !replaces && held.offset > it.offset) {
+            is_ahead |= !kept.is_copied;
+            has_waiting_fall |= kept.is_copied;
+        }
+        replaces || it.lowers == OffsetLowering::All
     });
-    ComparedOffsets { differing: offsets, is_ahead, in_use }
+    ComparedOffsets { differing: offsets, is_ahead, has_waiting_fall, in_use }
 }
 
 fn copied_changes(
@@ -153,6 +177,7 @@ fn copied_changes(
                 commit_timestamp: commit_time(image, &topic.name, partition, turn.now.timestamp),
                 expire_timestamp: None,
                 topic_id: topic.id,
+                is_copied: true,
             });
             let (group, topic) = (group.id.clone(), topic.name.to_string());
             changes.push(OffsetChange { group, topic, partition, value });

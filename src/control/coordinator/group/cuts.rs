@@ -63,6 +63,7 @@ mod tests {
                 commit_timestamp: commit_time(known, "t", id.partition, Timestamp::new(now)),
                 expire_timestamp: None,
                 topic_id: id.topic,
+                is_copied: false,
             };
             let shown = committed.after_cuts(&twice, "t", id.partition);
             (shown.offset.get(), shown.leader_epoch.get())

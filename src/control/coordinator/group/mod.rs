@@ -41,7 +41,7 @@ mod tests;
 mod timers;
 mod turn;
 
-pub use self::copies::{ComparedOffsets, CopiedOffset, OffsetCopy};
+pub use self::copies::{ComparedOffsets, CopiedOffset, OffsetCopy, OffsetLowering};
 pub use self::error::{GroupError, Refused};
 pub use self::rebalances::Rebalance;
 pub use self::report::GroupReport;

@@ -16,6 +16,8 @@ pub(super) struct Committed {
     pub(super) expire_timestamp: Option<Timestamp>,
     /// The topic's id at the time of the commit; zero if it was unknown.
     pub(super) topic_id: Uuid,
+    /// Set if a mirror has written the offset, which then follows its source both ways.
+    pub(super) is_copied: bool,
 }
 
 /// An offset that a transaction has written to the log. It takes effect only if the transaction

@@ -73,6 +73,7 @@ fn committed(version: i16, bytes: &[u8]) -> Result<Committed, DecodeError> {
         commit_timestamp: Timestamp::new(value.commit_timestamp),
         expire_timestamp: timestamp(value.expire_timestamp),
         topic_id: value.topic_id,
+        is_copied: value.millstream_copied,
     })
 }
 
@@ -109,6 +110,7 @@ pub(super) fn offset_record(
                 commit_timestamp: committed.commit_timestamp.get(),
                 expire_timestamp: committed.expire_timestamp.unwrap_or(Timestamp::NONE).get(),
                 topic_id: committed.topic_id,
+                millstream_copied: committed.is_copied,
             };
             // Only version 1 has the expiry time, and only version 4 has the topic id.
             let version = match (committed.expire_timestamp, committed.topic_id.halves()) {

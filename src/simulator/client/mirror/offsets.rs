@@ -111,9 +111,6 @@ impl Script for OffsetAuditor {
                     partition: PartitionIndex::new(found.partition_index),
                 };
                 let before = view.model.site.offsets.insert(id, found.committed_offset);
-                if before > Some(found.committed_offset) {
-                    view.model.site.fallen_offsets.insert(id);
-                }
                 view.model.site.counts.offsets += u64::from(before != Some(found.committed_offset));
             }
         }

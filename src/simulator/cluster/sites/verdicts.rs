@@ -197,9 +197,7 @@ impl MirrorPair<'_, '_> {
         }
         let [own, wanted] = [(self.target, id), (self.source, at_source)]
             .map(|(it, id)| it.model.site.offsets.get(&id).copied());
-        let has_fallen = self.source.model.site.fallen_offsets.contains(&at_source);
-        copied_offsets::check_end(own, wanted, has_fallen, facts.copy)
-            .map_err(self.blame("copied_offsets", id))
+        copied_offsets::check_end(own, wanted, facts.copy).map_err(self.blame("copied_offsets", id))
     }
 }
 
