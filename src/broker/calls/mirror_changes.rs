@@ -18,6 +18,8 @@ const UPDATE: i8 = 1;
 const STOP: i8 = 2;
 const RESET: i8 = 3;
 const ACLS: i8 = 4;
+/// A controller fails the whole request over an unknown kind, so this one is sent as `later_kind`.
+const REVOKED_ACLS: i8 = 5;
 
 pub(crate) fn call(broker: NodeId, epoch: BrokerEpoch, changes: &[MirrorChange]) -> Call {
     let settings = lists_of(changes, |change| match change {
@@ -27,7 +29,9 @@ pub(crate) fn call(broker: NodeId, epoch: BrokerEpoch, changes: &[MirrorChange])
         _ => Vec::new(),
     });
     let acls = lists_of(changes, |change| match change {
-        MirrorChange::Acls { acls, .. } => acls.iter().map(acl_item).collect(),
+        MirrorChange::Acls { acls, .. } | MirrorChange::RevokedAcls { acls, .. } => {
+            acls.iter().map(acl_item).collect()
+        }
         _ => Vec::new(),
     });
     let items = changes.iter().zip(settings.iter().zip(&acls)).map(|(change, (settings, acls))| {
@@ -91,6 +95,9 @@ fn item(change: &MirrorChange) -> MirrorItem<'_> {
         MirrorChange::Acls { mirror, .. } => {
             MirrorItem { kind: ACLS, mirror, ..Default::default() }
         }
+        MirrorChange::RevokedAcls { mirror, .. } => {
+            MirrorItem { kind: UPDATE, later_kind: REVOKED_ACLS, mirror, ..Default::default() }
+        }
     }
 }
 
@@ -113,7 +120,8 @@ pub(crate) fn change_of(item: &MirrorItem<'_>) -> Option<MirrorChange> {
     let id =
         TopicPartition { topic: item.topic_id, partition: PartitionIndex::new(item.partition) };
     let (leader_epoch, time) = (LeaderEpoch::new(item.leader_epoch), Timestamp::new(item.time_ms));
-    Some(match item.kind {
+    let acls = || item.acls.iter().map(|it| acl_of(&it)).collect::<Option<_>>();
+    Some(match if item.later_kind == 0 { item.kind } else { item.later_kind } {
         CREATE => MirrorChange::Create {
             mirror: item.mirror.into(),
             topic: item.topic_name.to_owned(),
@@ -133,10 +141,8 @@ pub(crate) fn change_of(item: &MirrorItem<'_>) -> Option<MirrorChange> {
             MirrorChange::Stop { id, leader_epoch, stop }
         }
         RESET => MirrorChange::Reset { id, leader_epoch, at: time },
-        ACLS => {
-            let acls = item.acls.iter().map(|it| acl_of(&it)).collect::<Option<_>>()?;
-            MirrorChange::Acls { mirror: item.mirror.into(), acls }
-        }
+        ACLS => MirrorChange::Acls { mirror: item.mirror.into(), acls: acls()? },
+        REVOKED_ACLS => MirrorChange::RevokedAcls { mirror: item.mirror.into(), acls: acls()? },
         _ => return None,
     })
 }
@@ -194,6 +200,7 @@ mod tests {
             MirrorChange::Update { topic, partitions: 8, settings: settings() },
             MirrorChange::Reset { id, leader_epoch, at: since },
             MirrorChange::Acls { mirror: "m".into(), acls: vec![acl_of(&acl).unwrap()] },
+            MirrorChange::RevokedAcls { mirror: "m".into(), acls: vec![acl_of(&acl).unwrap()] },
         ];
         changes.extend([None, Some(topic)].map(|replaces| {
             let (mirror, topic, settings) = ("m".into(), "t".to_owned(), settings());

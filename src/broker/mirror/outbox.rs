@@ -30,6 +30,7 @@ enum ChangeSubject {
     Reset(TopicPartition),
     Stop(TopicPartition),
     Acls(Arc<str>),
+    RevokedAcls(Arc<str>),
     Update(Uuid),
     Create(String),
 }
@@ -40,6 +41,7 @@ impl ChangeSubject {
             MirrorChange::Reset { id, .. } => Self::Reset(*id),
             MirrorChange::Stop { id, .. } => Self::Stop(*id),
             MirrorChange::Acls { mirror, .. } => Self::Acls(Arc::clone(mirror)),
+            MirrorChange::RevokedAcls { mirror, .. } => Self::RevokedAcls(Arc::clone(mirror)),
             MirrorChange::Update { topic, .. } => Self::Update(*topic),
             MirrorChange::Create { topic, .. } => Self::Create(topic.clone()),
         }
@@ -177,6 +179,7 @@ fn records_of(change: &MirrorChange) -> usize {
         // The last reset of a topic changes its state and its time.
         MirrorChange::Reset { .. } => 2,
         MirrorChange::Acls { acls, .. } => acls.iter().map(records_of_acl).sum(),
+        MirrorChange::RevokedAcls { acls, .. } => acls.iter().map(records_of_acl).sum(),
     }
 }
 
@@ -187,6 +190,9 @@ fn purpose<'a>(change: &'a MirrorChange, image: &'a Image) -> Option<(&'a str, S
             return Some((&**mirror, format!("create topic {topic:.255}")));
         }
         MirrorChange::Acls { mirror, .. } => return Some((&**mirror, "copy all ACLs".to_owned())),
+        MirrorChange::RevokedAcls { mirror, .. } => {
+            return Some((&**mirror, "revoke ACLs".to_owned()));
+        }
         MirrorChange::Update { topic, .. } => ("update", image.topic(*topic)?),
         MirrorChange::Stop { id, .. } => ("stop a partition of", image.topic(id.topic)?),
         MirrorChange::Reset { id, .. } => ("switch", image.topic(id.topic)?),

@@ -137,10 +137,11 @@ fn create(change: &AclChange) -> Result<(), CliError> {
     if new.iter().any(Acl::has_host_range) {
         require_ranges(cluster)?;
     }
-    new.retain(|acl| !known.contains(acl));
+    // Existing ACLs are sent too. One that a mirror has copied then stays when its source revokes it.
     if !change.dry_run && !new.is_empty() {
         acls::create(cluster, &new)?;
     }
+    new.retain(|acl| !known.contains(acl));
     report(change, &new, ["created", "would create"], "these ACLs exist already")
 }
 

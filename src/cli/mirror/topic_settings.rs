@@ -10,7 +10,7 @@ use super::readiness::CopySurvey;
 use super::source::MirrorSides;
 use crate::client::{Answer, ClientError, Cluster, acls, groups};
 use crate::insight::mirrors::MirrorStatus;
-use crate::mirror::catalog::{CopiedSettings, SourceSetting, mirrored_acls};
+use crate::mirror::catalog::{CopiedSettings, SourceSetting, may_be_mirrored_acl, mirrored_acls};
 use crate::protocol::Array;
 use crate::protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
@@ -56,7 +56,8 @@ impl SettingsCheck {
     }
 }
 
-/// The names of the topics and groups that lack a setting or an ACL of the source.
+/// The names of the topics and groups that lack a setting or an ACL of the source, or have an ACL
+/// that it may have revoked.
 fn uncopied(
     sides: &mut MirrorSides,
     status: &MirrorStatus,
@@ -82,7 +83,10 @@ fn uncopied(
             (acls::list(source)?, acls::list(target)?, groups::list(source)?);
         let groups = Vec::from_iter(listed.iter().map(|it| it.id.as_str()));
         let wanted = mirrored_acls(&Vec::from_iter(there), &status.settings, &topics, &groups);
-        stale.extend(wanted.into_iter().filter(|it| !here.contains(it)).map(|it| it.name));
+        let wanted = BTreeSet::from_iter(wanted);
+        let further = here.difference(&wanted);
+        let further = further.filter(|it| may_be_mirrored_acl(it, &status.settings, &following));
+        stale.extend(wanted.difference(&here).chain(further).map(|it| it.name.clone()));
     }
     Ok(stale)
 }

@@ -44,7 +44,9 @@ pub use self::create_partitions::{CreatePartitionsError, NewPartitions};
 pub use self::create_topics::{CreateTopicError, CreatedTopic, METADATA_LOG, NewTopic};
 pub use self::delete_topics::{DeleteTopicError, DeletedTopic, TopicReference};
 pub use self::features::{FeatureUpdate, FeatureUpdateError, LEVEL_TOO_LOW};
-pub use self::mirroring::{MirrorChange, MirrorRefusal, drop_repeated_marks, voter_objection};
+pub use self::mirroring::{
+    FollowingAcls, MirrorChange, MirrorRefusal, drop_repeated_marks, voter_objection,
+};
 pub use self::move_partitions::{MovePartitionError, PartitionMoves};
 pub use self::placement::{Candidate, DirectoryChooser, InvalidAssignment};
 pub use self::reachability::Reachability;

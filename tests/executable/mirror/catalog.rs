@@ -1,5 +1,6 @@
 //! Topics, partitions, settings and ACLs follow the source.
 
+use millstream::client::{Cluster, acls};
 use millstream_testing::node::Node;
 use millstream_testing::requests::{metadata, setting};
 use millstream_testing::waiting::eventually;
@@ -63,4 +64,63 @@ fn copied_acls_name_only_mirrored_topics_and_groups() {
     let counts = [["alice", "sales-eu"], ["alice", "billing"], ["bob", "sales-eu"], ["User:", ""]]
         .map(count);
     assert_eq!(counts, [1, 1, 1, 3], "{acls}");
+}
+
+/// Waits until the ACLs of `node` name just these users, in alphabetical order.
+#[track_caller]
+fn await_users(node: &Node, expected: &[&str]) {
+    let users = || {
+        let acls = acls::list(&mut Cluster::new(&node.bootstrap()).unwrap()).unwrap();
+        let mut users = Vec::from_iter(acls.iter().map(|it| it.principal.replace("User:", "")));
+        users.sort();
+        users
+    };
+    eventually(users, |it| it == expected);
+}
+
+#[test]
+fn a_copied_acl_is_revoked_with_its_original_until_the_switch_and_local_ones_stay() {
+    let authorizer =
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let [source, mut target] = [(); 2]
+        .map(|()| Node::start_with(&["--set", authorizer, "--set", "super.users=User:ANONYMOUS"]));
+    let create = |node: &Node, user: &str, rule: &str| {
+        run(node, &format!("acls create --principal {user} --operation read {rule}"))
+    };
+    let revoke = |user: &str| run(&source, &format!("acls delete --principal {user} --yes"));
+    for topic in ["t", "moved", "gone"] {
+        run(&source, &format!("topics create {topic} --partitions 1"));
+    }
+    for (user, rule) in [
+        ("adopted", "--topic t"),
+        ("app", "--topic moved --group app"),
+        ("barred", "--topic gone --deny"),
+        ("denied", "--topic t --deny"),
+        ("grouped", "--group g"),
+        ("last", "--topic t"),
+        ("prefixed", "--topic t --prefix"),
+    ] {
+        create(&source, user, rule);
+    }
+    create(&target, "local", "--topic t");
+    create_mirror(&source, &target, "mirror.acls=true\n");
+    let kept = ["adopted", "app", "app", "barred", "last", "local"];
+    await_users(
+        &target,
+        &[&kept[..4], &["denied", "grouped", "last", "local", "prefixed"]].concat(),
+    );
+    create(&target, "adopted", "--topic t");
+
+    target.kill();
+    run(&source, "topics delete gone --yes");
+    for user in ["adopted", "barred --deny", "denied --deny", "grouped", "prefixed"] {
+        revoke(user);
+    }
+    target.restart();
+    await_users(&target, &kept);
+
+    run(&target, "mirror failover m --topics moved --execute");
+    revoke("app");
+    revoke("last");
+    await_users(&target, &["adopted", "app", "app", "barred", "local"]);
 }

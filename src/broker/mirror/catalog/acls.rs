@@ -14,6 +14,8 @@ pub(super) struct SourceAcls {
     /// A wildcard has the empty prefix.
     prefixed: BTreeMap<String, Vec<Acl>>,
     prefix_lengths: BTreeSet<usize>,
+    /// Set if the source has listed its ACLs. Only that proves a revocation.
+    pub(super) is_listed: bool,
 }
 
 impl SourceAcls {
@@ -46,12 +48,23 @@ impl SourceAcls {
         if name.is_empty() || name == WILDCARD {
             return BTreeSet::new();
         }
-        let lengths = self.prefix_lengths.range(..=name.len());
-        let prefixed = lengths.filter_map(|it| self.prefixed.get(name.get(..*it)?));
-        let all = prefixed.chain(self.literal.get(name)).flatten();
         let literal =
             |acl: &Acl| Acl { pattern: AclPattern::Literal, name: name.to_owned(), ..acl.clone() };
-        all.filter(|it| it.resource == resource).map(literal).collect_tree()
+        self.matching(resource, name).map(literal).collect_tree()
+    }
+
+    /// Whether [`Self::of`] has this literal ACL.
+    pub(super) fn gives(&self, acl: &Acl) -> bool {
+        self.matching(acl.resource, &acl.name).any(|it| {
+            (it.effect, it.operation) == (acl.effect, acl.operation)
+                && (&it.principal, &it.host) == (&acl.principal, &acl.host)
+        })
+    }
+
+    fn matching(&self, resource: AclResource, name: &str) -> impl Iterator<Item = &Acl> {
+        let lengths = self.prefix_lengths.range(..=name.len());
+        let prefixed = lengths.filter_map(move |it| self.prefixed.get(name.get(..*it)?));
+        prefixed.chain(self.literal.get(name)).flatten().filter(move |it| it.resource == resource)
     }
 }
 
@@ -72,4 +85,14 @@ pub fn mirrored_acls(
     let (mut ordered, grants): (Vec<_>, Vec<_>) = all.partition(|it| it.effect == AclEffect::Deny);
     ordered.extend(grants);
     ordered
+}
+
+/// Whether an ACL of the target has the form of those that a mirror of `topics` creates.
+pub fn may_be_mirrored_acl(acl: &Acl, mirror: &MirrorSettings, topics: &BTreeSet<String>) -> bool {
+    match acl.resource {
+        _ if acl.pattern != AclPattern::Literal => false,
+        AclResource::Topic => topics.contains(&acl.name),
+        AclResource::Group => acl.name != WILDCARD && mirror.takes_group(&acl.name),
+        _ => false,
+    }
 }

@@ -11,7 +11,7 @@ use crate::mirror::rounds::{SyncFacts, SyncOutput, SyncRound};
 use crate::types::Instant;
 
 /// After this time a change is left to the next round.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const CHANGE_TIMEOUT: Duration = Duration::from_secs(3);
 const ACLS_PER_CHANGE: usize = 64;
 
 #[derive(Debug)]
@@ -95,7 +95,7 @@ pub(super) fn is_in_place(
         })
 }
 
-fn has_acl(facts: &SyncFacts<'_>, acl: &Acl) -> bool {
+pub(super) fn has_acl(facts: &SyncFacts<'_>, acl: &Acl) -> bool {
     facts.image.carried.acls().id_of(acl).is_some()
 }
 

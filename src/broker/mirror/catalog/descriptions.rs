@@ -78,6 +78,7 @@ pub(super) fn source_acls(response: &DescribeAclsResponse<'_>) -> Result<SourceA
             acls.insert(Acl { resource, pattern, name, principal, host, operation, effect });
         }
     }
+    acls.is_listed = true;
     Ok(acls)
 }
 

@@ -6,6 +6,7 @@
 mod acls;
 mod changes;
 mod descriptions;
+mod revocation;
 mod settings;
 #[cfg(test)]
 mod tests;
@@ -15,10 +16,11 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::acls::SourceAcls;
-pub use self::acls::mirrored_acls;
+pub use self::acls::{may_be_mirrored_acl, mirrored_acls};
 use self::changes::{ChangeSequence, is_in_place};
 pub use self::descriptions::as_version_1;
 use self::descriptions::{SET_ON_TOPIC, acls_call, settings_call, source_acls};
+use self::revocation::AclRevocation;
 pub use self::settings::{CopiedSettings, SourceSetting};
 use super::MirrorReport;
 use super::rounds::source::{ListedSourceTopic, error_name, metadata_call};
@@ -97,6 +99,7 @@ struct CatalogPass {
     /// `None` if they are wanted, and not read.
     acls: Option<SourceAcls>,
     pending: Vec<ChangeSequence>,
+    revocation: AclRevocation,
 }
 
 /// A change at a source without topic ids, which may belong to a recreated topic.
@@ -322,6 +325,7 @@ impl CatalogCopier {
         if let TopicAction::Update { topic, .. } = action {
             if facts.mirror.copies_acls {
                 self.pass.resources.insert((AclResource::Topic, name.clone()));
+                self.pass.revocation.followed_topics.insert(name.clone());
             }
             let Some(copy) = facts.image.topic(topic) else { return };
             let (here, there) =
@@ -508,6 +512,10 @@ impl CatalogPass {
             }
         }
         let expires = self.pending.iter().filter_map(|it| it.expires).min();
-        expires.map_or(RoundProgress::Ended, RoundProgress::WaitsUntil)
+        match (expires, self.acls.as_ref().filter(|it| it.is_listed)) {
+            (Some(expires), _) => RoundProgress::WaitsUntil(expires),
+            (None, Some(acls)) => self.revocation.advance(facts, round, acls),
+            (None, None) => RoundProgress::Ended,
+        }
     }
 }

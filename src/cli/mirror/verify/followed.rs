@@ -7,14 +7,16 @@ use super::super::group_offsets::list_source_groups;
 use super::super::group_positions::{OwnedTopics, PositionKind};
 use super::super::logs::{LogBound, bounds, label, partitions_of, topics_by_name};
 use super::super::mirrored::{self, is_following};
-use crate::acl::{Acl, AclPattern, AclResource};
+use crate::acl::Acl;
 use crate::cli::CliError;
 use crate::client::configs::{self, Resource};
 use crate::client::groups::{self, NamedPartition};
 use crate::client::{ClientError, Cluster, acls};
 use crate::config::{MirrorSettings, MirrorState};
 use crate::insight::mirrors::MirrorStatus;
-use crate::mirror::catalog::{CopiedSettings, SourceSetting, is_copyable_topic, mirrored_acls};
+use crate::mirror::catalog::{
+    CopiedSettings, SourceSetting, is_copyable_topic, may_be_mirrored_acl, mirrored_acls,
+};
 use crate::protocol::ErrorCode;
 
 pub(super) fn topic_differences(
@@ -97,12 +99,6 @@ fn acl_differences(
     );
     let wanted =
         BTreeSet::from_iter(mirrored_acls(&Vec::from_iter(there), mirror, &names, &groups));
-    let is_mirrored = |it: &&Acl| match it.resource {
-        _ if it.pattern != AclPattern::Literal => false,
-        AclResource::Topic => topics.contains(&it.name),
-        AclResource::Group => it.name != "*" && mirror.takes_group(&it.name),
-        _ => false,
-    };
     let text = |it: &Acl, state| {
         let (effect, operation, resource) =
             (it.effect.name(), it.operation.name(), it.resource.name());
@@ -113,7 +109,7 @@ fn acl_differences(
     };
     let revoked = here
         .difference(&wanted)
-        .filter(is_mirrored)
+        .filter(|it| may_be_mirrored_acl(it, mirror, topics))
         .map(|it| text(it, "revoked at the source, or only created here"));
     Ok(wanted.difference(&here).map(|it| text(it, "not copied")).chain(revoked).collect())
 }

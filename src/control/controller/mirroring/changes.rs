@@ -3,21 +3,23 @@
 //! A broker repeats a request until its image shows the change. A request that is already fulfilled,
 //! or that an election or an operator has made obsolete, therefore changes nothing and is no error.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::acl_copies::{FollowingAcls, id_prefix};
 use super::{NO_DELETION, Settings, stored_mirror};
 use crate::acl::{Acl, AclEffect, AclResource};
 use crate::config::MirrorState::{Copying, Draining, Paused, Switched, Switching};
-use crate::config::{MirrorStop, Operation, TopicMirror, can_be_mirrored, is_mirror_setting};
+use crate::config::{
+    MirrorSettings, MirrorStop, Operation, TopicMirror, can_be_mirrored, is_mirror_setting,
+};
 use crate::controller::create_partitions::{self, GrowthOrigin};
 use crate::controller::placement::{INTERNAL_REPLICAS, PARTITIONS_MAX};
 use crate::controller::replica_defaults::ReplicaDefaults;
 use crate::controller::striping::Striping;
 use crate::controller::{
-    Allowance, Alteration, Answer, Batch, Decision, NewPartitions, NewTopic, Policy,
-    SecurityCommand, SettingChange, TOO_LARGE, alter_settings, check_new_acl, create_topics,
-    schemas_topic, security,
+    Allowance, Alteration, Answer, Batch, Decision, NewPartitions, NewTopic, Policy, SettingChange,
+    TOO_LARGE, alter_settings, check_new_acl, create_topics, schemas_topic, security,
 };
 use crate::metadata::{
     IN_SYNC_MIN_SETTING, Image, JournalEntry, LogIndex, MetadataRecord, SCHEMAS_TOPIC, Topic,
@@ -65,6 +67,11 @@ pub enum MirrorChange {
         mirror: Arc<str>,
         acls: Vec<Acl>,
     },
+    /// Deletes those of the ACLs that are [`FollowingAcls`] of the mirror.
+    RevokedAcls {
+        mirror: Arc<str>,
+        acls: Vec<Acl>,
+    },
 }
 
 /// The index of a refused change, and the reason.
@@ -81,6 +88,7 @@ pub(in crate::controller) fn decide(
     draft.mark_partitions(sender);
     draft.update_topics();
     draft.create_acls();
+    draft.revoke_acls();
     // This is last, because the other records may refer to a topic that it replaces.
     draft.create_topics();
     Decision { records: draft.batch.records, answer: Answer::MirrorsChanged(draft.refusals) }
@@ -267,32 +275,60 @@ impl MirrorDraft<'_> {
             }
             _ => Some("only the ACLs of topics and groups are copied"),
         };
-        let (mut indexes, mut valid) = (Vec::new(), Vec::new());
+        let mut seen = BTreeSet::new();
         for (index, change) in self.changes.iter().enumerate() {
             let MirrorChange::Acls { mirror, acls } = change else { continue };
-            if !stored_mirror(image, mirror)
-                .is_some_and(|it| it.copies_acls() && it.state() != Paused)
-            {
+            let stored = stored_mirror(image, mirror);
+            let Some(stored) = stored.filter(|it| it.copies_acls() && it.state() != Paused) else {
                 continue;
-            }
+            };
             // Without one of the denials, the grants would allow more than they do at the source.
             let denies = |acl: &&Acl| acl.effect == AclEffect::Deny;
             let lost_denial = acls.iter().filter(denies).find_map(problem);
             let safe = acls.iter().filter(|it| lost_denial.is_none() || denies(it));
-            valid.extend(safe.filter(|it| problem(it).is_none()).cloned());
+            let missing = safe.filter(|it| {
+                problem(it).is_none()
+                    && image.carried.acls().id_of(it).is_none()
+                    && seen.insert(*it)
+            });
+            let (prefix, mut batch) = (id_prefix(mirror, stored.cluster_id()), Batch::new());
+            let result = Vec::from_iter(missing).into_iter().try_for_each(|acl| {
+                security::store_acl(
+                    &mut batch,
+                    Uuid::from_halves(prefix, self.prng.next_u64()),
+                    acl,
+                )
+            });
+            match result {
+                Ok(()) => self.add(batch.records, &[index]),
+                Err(refusal) => self.refusals.push((index, refusal.message.to_owned())),
+            }
             let reason =
                 lost_denial.map(|it| format!("a DENY cannot be copied, and so no ALLOW is: {it}"));
             let reason = reason.or_else(|| acls.iter().find_map(problem).map(str::to_owned));
             self.refusals.extend(reason.map(|it| (index, it)));
-            indexes.push(index);
         }
-        let command = SecurityCommand::CreateAcls(valid);
-        let Decision { records, answer } =
-            security::decide(image, &security.tokens, self.prng, &command);
-        if let Answer::Security(Err(refusal)) = answer {
-            self.refusals.extend(indexes.iter().map(|index| (*index, refusal.message.to_owned())));
+    }
+
+    fn revoke_acls(&mut self) {
+        let (image, mut removed) = (self.image, BTreeSet::new());
+        let Some(settings) = image.settings(resource_type::BROKER, "") else { return };
+        let mut mirrors = None;
+        for (index, change) in self.changes.iter().enumerate() {
+            let MirrorChange::RevokedAcls { mirror, acls } = change else { continue };
+            let mirror =
+                mirrors.get_or_insert_with(|| MirrorSettings::read_all(settings)).get(mirror);
+            let Some(mirror) = mirror.filter(|it| it.copies_acls && it.state != Paused) else {
+                continue;
+            };
+            let (following, mut batch) = (FollowingAcls::of(image, mirror), Batch::new());
+            let stored = acls.iter().filter_map(|it| Some((image.carried.acls().id_of(it)?, it)));
+            let mut due = stored.filter(|(id, acl)| following.has(*id, acl) && removed.insert(*id));
+            match due.try_for_each(|(id, _)| security::remove_acl(&mut batch, id)) {
+                Ok(()) => self.add(batch.records, &[index]),
+                Err(refusal) => self.refusals.push((index, refusal.message.to_owned())),
+            }
         }
-        self.add(records, &indexes);
     }
 
     /// Whether a creation is due. An existing topic of this name may then be deleted.

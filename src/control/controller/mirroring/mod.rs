@@ -1,11 +1,14 @@
 //! Decides the changes of mirrors and of their topics: `transitions` those that clients ask for, and
 //! `changes` those of brokers.
 
+mod acl_copies;
 mod changes;
 mod transitions;
 
 use std::collections::BTreeMap;
 
+pub use self::acl_copies::FollowingAcls;
+pub(super) use self::acl_copies::is_copied_acl;
 pub(super) use self::changes::decide;
 pub use self::changes::{MirrorChange, MirrorRefusal};
 pub use self::transitions::drop_repeated_marks;

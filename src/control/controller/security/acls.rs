@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{AclFilter, SecurityAnswer, SecurityRefusal, add, predates};
 use crate::acl::{Acl, AclResource, CLUSTER_NAME, host_range};
 use crate::controller::Batch;
+use crate::controller::mirroring::is_copied_acl;
 use crate::metadata::{Image, metadata_level};
 use crate::prng::Prng;
 use crate::protocol::ErrorCode;
@@ -64,23 +65,41 @@ pub(super) fn create(
 ) -> Result<SecurityAnswer, SecurityRefusal> {
     let (mut seen, mut results) = (BTreeSet::new(), Vec::new());
     for acl in acls {
-        let is_new = image.carried.acls().id_of(acl).is_none() && seen.insert(acl);
+        // The client's ACL replaces a mirror's copy, which would go when its source revokes it.
+        let stored = image.carried.acls().id_of(acl);
+        let is_new = stored.is_none_or(is_copied_acl) && seen.insert(acl);
         results.push(is_new);
         if is_new {
-            let record = AccessControlEntryRecord {
-                id: unused_id(image, prng),
-                resource_type: acl.resource.code(),
-                resource_name: &acl.name,
-                pattern_type: acl.pattern.code(),
-                principal: &acl.principal,
-                host: &acl.host,
-                operation: acl.operation.code(),
-                permission_type: acl.effect.code(),
-            };
-            add(batch, &record)?;
+            store_acl(batch, unused_id(image, prng), acl)?;
+            stored.map_or(Ok(()), |id| remove_acl(batch, id))?;
         }
     }
     Ok(SecurityAnswer::AclsCreated(results))
+}
+
+pub(in crate::controller) fn store_acl(
+    batch: &mut Batch,
+    id: Uuid,
+    acl: &Acl,
+) -> Result<(), SecurityRefusal> {
+    let record = AccessControlEntryRecord {
+        id,
+        resource_type: acl.resource.code(),
+        resource_name: &acl.name,
+        pattern_type: acl.pattern.code(),
+        principal: &acl.principal,
+        host: &acl.host,
+        operation: acl.operation.code(),
+        permission_type: acl.effect.code(),
+    };
+    add(batch, &record)
+}
+
+pub(in crate::controller) fn remove_acl(
+    batch: &mut Batch,
+    id: Uuid,
+) -> Result<(), SecurityRefusal> {
+    add(batch, &RemoveAccessControlEntryRecord { id })
 }
 
 fn unused_id(image: &Image, prng: &mut Prng) -> Uuid {
@@ -142,7 +161,7 @@ pub(super) fn delete(
             let bytes = size_of::<Acl>() + acl.name.len() + acl.principal.len() + acl.host.len();
             bytes_left = bytes_left.checked_sub(bytes).ok_or(TOO_BROAD)?;
             if removed.insert(id) {
-                add(batch, &RemoveAccessControlEntryRecord { id }).map_err(|_| TOO_BROAD)?;
+                remove_acl(batch, id).map_err(|_| TOO_BROAD)?;
             }
             matched.push(acl.clone());
         }

@@ -11,6 +11,7 @@ use core::fmt;
 
 pub use self::acl_filter::{AclFilter, AclPatternFilter, AclSelector};
 pub use self::acls::check_new_acl;
+pub(super) use self::acls::{remove_acl, store_acl};
 pub use self::credentials::{CredentialChange, NewCredential};
 pub use self::token::{DelegationToken, token_hmac};
 pub use self::token_changes::{NewToken, TokenChange, TokenSweep};
