@@ -9,8 +9,8 @@ use crate::protocol::messages::alter_partition::{
 };
 use crate::protocol::{Array, Call, CallResult, ErrorCode};
 use crate::types::{
-    BrokerEpoch, CollectTree as _, LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp,
-    TopicPartition, Uuid,
+    BrokerEpoch, CollectTree as _, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerId,
+    Timestamp, TopicPartition, Uuid,
 };
 
 const CREATE: i8 = 0;
@@ -18,8 +18,9 @@ const UPDATE: i8 = 1;
 const STOP: i8 = 2;
 const RESET: i8 = 3;
 const ACLS: i8 = 4;
-/// A controller fails the whole request over an unknown kind, so this one is sent as `later_kind`.
+/// A controller fails the whole request over an unknown kind, so the next ones are sent as `later_kind`.
 const REVOKED_ACLS: i8 = 5;
+const SKIP_PRODUCER_IDS: i8 = 6;
 
 pub(crate) fn call(broker: NodeId, epoch: BrokerEpoch, changes: &[MirrorChange]) -> Call {
     let settings = lists_of(changes, |change| match change {
@@ -92,6 +93,11 @@ fn item(change: &MirrorChange) -> MirrorItem<'_> {
         MirrorChange::Reset { id, leader_epoch, at } => {
             MirrorItem { time_ms: at.get(), ..of_leader(RESET, id, leader_epoch) }
         }
+        MirrorChange::SkipProducerIds { id, highest } => MirrorItem {
+            later_kind: SKIP_PRODUCER_IDS,
+            producer_id: highest.get(),
+            ..of_leader(UPDATE, id, &LeaderEpoch::UNKNOWN)
+        },
         MirrorChange::Acls { mirror, .. } => {
             MirrorItem { kind: ACLS, mirror, ..Default::default() }
         }
@@ -143,6 +149,9 @@ pub(crate) fn change_of(item: &MirrorItem<'_>) -> Option<MirrorChange> {
         RESET => MirrorChange::Reset { id, leader_epoch, at: time },
         ACLS => MirrorChange::Acls { mirror: item.mirror.into(), acls: acls()? },
         REVOKED_ACLS => MirrorChange::RevokedAcls { mirror: item.mirror.into(), acls: acls()? },
+        SKIP_PRODUCER_IDS => {
+            MirrorChange::SkipProducerIds { id, highest: ProducerId::new(item.producer_id) }
+        }
         _ => return None,
     })
 }
@@ -199,6 +208,7 @@ mod tests {
         let mut changes = vec![
             MirrorChange::Update { topic, partitions: 8, settings: settings() },
             MirrorChange::Reset { id, leader_epoch, at: since },
+            MirrorChange::SkipProducerIds { id, highest: ProducerId::new(11) },
             MirrorChange::Acls { mirror: "m".into(), acls: vec![acl_of(&acl).unwrap()] },
             MirrorChange::RevokedAcls { mirror: "m".into(), acls: vec![acl_of(&acl).unwrap()] },
         ];

@@ -27,6 +27,7 @@ const REPORTED_MAX: usize = 20;
 /// waits for no creation, and ACLs precede their topics.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum ChangeSubject {
+    ProducerIds(TopicPartition),
     Reset(TopicPartition),
     Stop(TopicPartition),
     Acls(Arc<str>),
@@ -38,6 +39,7 @@ enum ChangeSubject {
 impl ChangeSubject {
     fn of(change: &MirrorChange) -> Self {
         match change {
+            MirrorChange::SkipProducerIds { id, .. } => Self::ProducerIds(*id),
             MirrorChange::Reset { id, .. } => Self::Reset(*id),
             MirrorChange::Stop { id, .. } => Self::Stop(*id),
             MirrorChange::Acls { mirror, .. } => Self::Acls(Arc::clone(mirror)),
@@ -175,7 +177,7 @@ fn records_of(change: &MirrorChange) -> usize {
             let of_settings = settings.values().map(|it| 1 + it.len() / RECORD_BYTES);
             TOPIC_RECORDS + partitions.unsigned_abs() as usize + of_settings.sum::<usize>()
         }
-        MirrorChange::Stop { .. } => 1,
+        MirrorChange::Stop { .. } | MirrorChange::SkipProducerIds { .. } => 1,
         // The last reset of a topic changes its state and its time.
         MirrorChange::Reset { .. } => 2,
         MirrorChange::Acls { acls, .. } => acls.iter().map(records_of_acl).sum(),
@@ -195,7 +197,9 @@ fn purpose<'a>(change: &'a MirrorChange, image: &'a Image) -> Option<(&'a str, S
         }
         MirrorChange::Update { topic, .. } => ("update", image.topic(*topic)?),
         MirrorChange::Stop { id, .. } => ("stop a partition of", image.topic(id.topic)?),
-        MirrorChange::Reset { id, .. } => ("switch", image.topic(id.topic)?),
+        MirrorChange::Reset { id, .. } | MirrorChange::SkipProducerIds { id, .. } => {
+            ("switch", image.topic(id.topic)?)
+        }
     };
     Some((topic.settings.get(TopicMirror::NAME)?.as_str(), format!("{verb} topic {}", topic.name)))
 }

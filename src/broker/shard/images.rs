@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::replica_host::check_followers;
 use super::{Message, Shard, directories, moves};
+use crate::config::TopicMirror;
 use crate::metadata::{Image, Topic, resource_type};
 use crate::node::directory_name;
 use crate::partition::Partition;
@@ -54,6 +55,7 @@ impl Shard {
         }
         self.view.topics.update(&image, &changed, &self.view.settings);
         for topic in changed.iter().filter_map(|id| image.topic(*id)) {
+            self.producer_ids.skip_below(TopicMirror::first_producer(&topic.settings));
             self.take_topic(now, topic);
         }
         let index = image.at.index;

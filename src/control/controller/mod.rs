@@ -45,7 +45,8 @@ pub use self::create_topics::{CreateTopicError, CreatedTopic, METADATA_LOG, NewT
 pub use self::delete_topics::{DeleteTopicError, DeletedTopic, TopicReference};
 pub use self::features::{FeatureUpdate, FeatureUpdateError, LEVEL_TOO_LOW};
 pub use self::mirroring::{
-    FollowingAcls, MirrorChange, MirrorRefusal, drop_repeated_marks, voter_objection,
+    FollowingAcls, MirrorChange, MirrorRefusal, SKIPPED_PRODUCER_IDS_END, drop_repeated_marks,
+    skips_producer_ids, voter_objection,
 };
 pub use self::move_partitions::{MovePartitionError, PartitionMoves};
 pub use self::placement::{Candidate, DirectoryChooser, InvalidAssignment};

@@ -12,6 +12,7 @@ use millstream_testing::waiting::eventually;
 use super::commands::{SMALL, ask, assert_read_only, begin, expect, mirrored, start};
 use super::proxy::{has_key, start_behind_proxy};
 use super::{await_text, create_mirror, run};
+use crate::transactional::{OK, WireProducer};
 
 const PROMOTE: &str = "mirror promote m --quiet-for 0 --execute";
 
@@ -97,4 +98,21 @@ fn a_share_group_keeps_its_waiting_records_through_each_switch() {
     for topic in ["a", "b"] {
         assert_eq!(work(&target, topic, "--max 1"), "waiting\n");
     }
+}
+
+#[test]
+fn no_producer_that_starts_after_a_switch_gets_an_id_of_the_copy() {
+    let (mut source, mut target) = mirrored(&["t"]);
+    // Each start takes further blocks of ids, so the source's are the higher ones.
+    for _ in 0..4 {
+        source.restart();
+    }
+    WireProducer::started(target.address, "early", "t");
+    let old = WireProducer::started(source.address, "old", "t");
+    assert_eq!((old.add(3, &[0]), old.produce(9, 0, 0, 1)), (vec![OK], OK));
+    await_text(&target, "mirror verify m", "passed: 2 equal records");
+    run(&target, "mirror failover m --execute");
+    assert!(WireProducer::started(target.address, "new", "t").producer_id > old.producer_id);
+    target.restart();
+    assert!(WireProducer::started(target.address, "later", "t").producer_id > old.producer_id);
 }

@@ -124,6 +124,10 @@ pub trait CopyHost {
     /// Returns whether the log starts at `start` now.
     fn follow_start(&mut self, id: TopicPartition, start: Offset) -> bool;
 
+    /// Asks the controller to skip the producer ids that the partition knows, unless it has. Returns
+    /// whether the reset, which forgets them, may be appended.
+    fn skip_producer_ids(&mut self, id: TopicPartition) -> bool;
+
     /// Returns the offset after the reset, once that is appended.
     ///
     /// # Errors

@@ -490,7 +490,8 @@ impl MirrorCopier {
 
     /// Runs after a reported reset too, since an unclean election may have lost it.
     fn switch(&mut self, id: TopicPartition, is_reported: bool, host: &mut dyn CopyHost) {
-        let end = host.log(id).filter(|it| !it.is_busy).map_or(Ok(None), |_| host.end_copy(id));
+        let is_ready = host.log(id).is_some_and(|it| !it.is_busy) && host.skip_producer_ids(id);
+        let end = if is_ready { host.end_copy(id) } else { Ok(None) };
         let log = host.log(id);
         let is_committed = end.unwrap_or(None).zip(log).is_some_and(|(end, log)| {
             log.high_watermark.min(log.durable_end) >= end || planted(Bug::MirrorReportsResetEarly)

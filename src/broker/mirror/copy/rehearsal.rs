@@ -256,6 +256,7 @@ pub(super) struct ModelHost {
     pub(super) logs: Vec<ModelLog>,
     /// The end of a follower that has stalled.
     pub(super) replicated: Option<Offset>,
+    pub(super) has_unskipped_ids: bool,
     pub(super) changes: Vec<MirrorChange>,
     now: Instant,
     last_token: u64,
@@ -299,6 +300,10 @@ impl CopyHost for ModelHost {
         assert!((log.start..=log.end()).contains(&start));
         log.start = start;
         true
+    }
+
+    fn skip_producer_ids(&mut self, _: TopicPartition) -> bool {
+        !self.has_unskipped_ids
     }
 
     fn end_copy(&mut self, id: TopicPartition) -> Result<Option<Offset>, AppendError> {

@@ -444,6 +444,18 @@ fn a_reset_is_reported_once_it_is_committed_and_again_after_a_crash() {
 }
 
 #[test]
+fn a_reset_waits_until_the_cluster_has_skipped_the_producer_ids_that_it_forgets() {
+    let mut it = CopyRehearsal::checked(13);
+    it.host.has_unskipped_ids = true;
+    it.lead(CopyTask::Switch { is_reported: false });
+    it.pass(10);
+    assert_eq!((it.host.changes.len(), it.host.logs[0].end().get()), (0, 3));
+    it.host.has_unskipped_ids = false;
+    it.pass(10);
+    assert_eq!(it.host.logs[0].end().get(), 4);
+}
+
+#[test]
 fn no_altered_byte_of_a_response_breaks_the_copier() {
     for seed in rehearsal_seeds() {
         for index in 2..seed.len() {

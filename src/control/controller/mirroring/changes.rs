@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::acl_copies::{FollowingAcls, id_prefix};
-use super::{NO_DELETION, Settings, stored_mirror};
+use super::{NO_DELETION, Settings, producer_ids, stored_mirror};
 use crate::acl::{Acl, AclEffect, AclResource};
 use crate::config::MirrorState::{Copying, Draining, Paused, Switched, Switching};
 use crate::config::{
@@ -27,7 +27,7 @@ use crate::metadata::{
 };
 use crate::planted::{Bug, planted};
 use crate::prng::Prng;
-use crate::types::{LeaderEpoch, NodeId, Timestamp, TopicPartition, Uuid};
+use crate::types::{LeaderEpoch, NodeId, ProducerId, Timestamp, TopicPartition, Uuid};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MirrorChange {
@@ -55,6 +55,11 @@ pub enum MirrorChange {
         id: TopicPartition,
         leader_epoch: LeaderEpoch,
         stop: MirrorStop,
+    },
+    /// The partition is about to be reset, and knows producers up to the id `highest`.
+    SkipProducerIds {
+        id: TopicPartition,
+        highest: ProducerId,
     },
     /// The partition's reset is committed.
     Reset {
@@ -85,6 +90,7 @@ pub(in crate::controller) fn decide(
 ) -> Decision {
     let mut draft =
         MirrorDraft { image, policy, prng, changes, batch: Batch::new(), refusals: Vec::new() };
+    draft.add(producer_ids::decide(image, changes), &[]);
     draft.mark_partitions(sender);
     draft.update_topics();
     draft.create_acls();

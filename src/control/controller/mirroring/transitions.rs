@@ -246,7 +246,9 @@ fn check_mark(name: &str, value: &str) -> Result<(), String> {
             Some("expected milliseconds since 1970")
         }
         TopicMirror::RECOPY if !matches!(value, "true" | "false") => Some("expected true or false"),
-        TopicMirror::STOPPED | TopicMirror::RESET => Some("only brokers set this"),
+        TopicMirror::STOPPED | TopicMirror::RESET | TopicMirror::FIRST_PRODUCER => {
+            Some("only brokers set this")
+        }
         _ => None,
     };
     problem.map_or(Ok(()), |problem| Err(format!("{name:.100}: {problem}")))

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{MirrorState, Settings, with_prefix};
-use crate::types::{CollectTree as _, Offset, Timestamp, Uuid};
+use crate::types::{CollectTree as _, Offset, ProducerId, Timestamp, Uuid};
 
 /// A list of partitions continues in `NAME.1`, `NAME.2` and so on after this size. No value then
 /// exceeds the protocol's limit, and an addition rewrites only the last piece.
@@ -146,6 +146,7 @@ impl TopicMirror {
     pub const STOPPED: &str = "mirror.stopped";
     pub const RESET: &str = "mirror.reset";
     pub const RECOPY: &str = "mirror.recopy";
+    pub const FIRST_PRODUCER: &str = "mirror.first.producer.id";
 
     /// Reads a topic's own settings. `None` for an ordinary topic.
     pub fn read(settings: &Settings) -> Option<Self> {
@@ -168,6 +169,13 @@ impl TopicMirror {
         settings.get(Self::NAME)?;
         Some(
             settings.get(Self::STATE).and_then(|it| it.parse().ok()).unwrap_or(MirrorState::Paused),
+        )
+    }
+
+    /// The lowest id that a new producer may get. A switch sets it above the ids in the copy.
+    pub fn first_producer(settings: &Settings) -> ProducerId {
+        ProducerId::new(
+            settings.get(Self::FIRST_PRODUCER).and_then(|it| it.parse().ok()).unwrap_or(0),
         )
     }
 

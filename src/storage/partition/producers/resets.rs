@@ -4,7 +4,7 @@
 use super::{Gaps, Marker, Producers};
 use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, producer_reset};
-use crate::types::{Offset, Timestamp};
+use crate::types::{Offset, ProducerId, Timestamp};
 
 /// Each switch adds one reset. The limit guards against a source that sends nothing else.
 const RESETS_MAX: usize = 64;
@@ -23,6 +23,11 @@ impl Producers {
         if let Some(transactions) = &mut self.transactions {
             transactions.reset();
         }
+    }
+
+    /// The highest id below `end` among the producers that a reset would forget.
+    pub fn highest_id_below(&self, end: ProducerId) -> Option<ProducerId> {
+        self.entries.keys().copied().filter(|it| *it < end).max()
     }
 
     /// The offsets of the latest resets, ascending. Kafka's snapshots do not have them.

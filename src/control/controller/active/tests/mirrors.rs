@@ -5,7 +5,7 @@ use crate::acl::{Acl, AclEffect, AclOperation, AclPattern, AclResource};
 use crate::config::{MirrorState, MirrorStop, StopCause, TopicMirror};
 use crate::controller::{MirrorChange, drop_repeated_marks, voter_objection};
 use crate::metadata::{ControllerNode, SCHEMAS_LEVEL, Topic};
-use crate::types::LeaderEpoch;
+use crate::types::{LeaderEpoch, ProducerId};
 
 const MIRROR: &str = "mirror.m.bootstrap.servers=a:1";
 const STOP: MirrorStop =
@@ -126,6 +126,24 @@ fn ten_thousand_partitions_stop_and_switch_in_few_records() {
     let copy = bench.copy();
     assert_eq!((copy.state, copy.since.get()), (MirrorState::Switched, 2));
     assert!(copy.stopped.is_empty() && copy.reset.is_empty());
+}
+
+#[test]
+fn a_switch_skips_the_copied_producer_ids_but_none_that_a_client_has_made_up() {
+    let mut bench = ControlBench::mirroring(1, &[]);
+    let id = bench.named("t").states().next().unwrap().0;
+    let skip = |bench: &mut ControlBench, highest| {
+        let highest = ProducerId::new(highest);
+        assert_eq!(bench.request(1, vec![MirrorChange::SkipProducerIds { id, highest }]), "");
+        let first = TopicMirror::first_producer(&bench.named("t").settings);
+        (first.get(), bench.controller.head().next_producer_id.get())
+    };
+    assert_eq!(skip(&mut bench, 5000), (0, 0));
+    bench.alter("t", "mirror.state=switching").unwrap();
+    for highest in [5000, 7, i64::MAX, -1] {
+        assert_eq!(skip(&mut bench, highest), (6000, 6000));
+    }
+    bench.refuses("t", "mirror.first.producer.id=9000", "only brokers");
 }
 
 #[test]

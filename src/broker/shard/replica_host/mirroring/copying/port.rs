@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use super::MirrorContext;
 use super::inspecting::{InspectionOrder, Inspector};
-use crate::controller::MirrorChange;
+use crate::config::TopicMirror;
+use crate::controller::{MirrorChange, SKIPPED_PRODUCER_IDS_END, skips_producer_ids};
 use crate::mirror::copy::{CallKind, CopyHost, LocalLog};
 use crate::partition::ReplicaRole;
 use crate::partitions::ShardView;
@@ -84,6 +85,18 @@ impl CopyHost for CopyPort<'_, '_> {
     fn follow_start(&mut self, id: TopicPartition, start: Offset) -> bool {
         let store = self.ctx.service.store_mut();
         store.slot(id).is_some_and(|slot| store.follow_source_start(slot, start, self.ctx.now))
+    }
+
+    fn skip_producer_ids(&mut self, id: TopicPartition) -> bool {
+        let (view, store) = (self.ctx.view, self.ctx.service.store());
+        let Some((topic, slot)) = view.image.topic(id.topic).zip(store.slot(id)) else {
+            return false;
+        };
+        let first = TopicMirror::first_producer(&topic.settings);
+        let highest = store.partition(slot).producers.highest_id_below(SKIPPED_PRODUCER_IDS_END);
+        let Some(highest) = highest.filter(|it| *it >= first) else { return true };
+        self.ctx.request_change(MirrorChange::SkipProducerIds { id, highest });
+        !skips_producer_ids(&view.image)
     }
 
     fn end_copy(&mut self, id: TopicPartition) -> Result<Option<Offset>, AppendError> {
