@@ -6,6 +6,7 @@
 mod checks;
 mod create;
 mod delete;
+mod direction;
 mod divergence;
 mod failover;
 mod group_offsets;

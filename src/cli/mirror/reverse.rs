@@ -30,11 +30,10 @@ use super::replication::weaker_copies;
 use super::source::{CLUSTER_ID, MirrorDraft, MirrorSides, at_source, cluster_id, other_cluster};
 use super::time_limit::WaitLimit;
 use super::topic_settings::SettingsCheck;
-use super::{MirrorScope, SwitchArgs, promote, recopy};
+use super::{MirrorScope, SwitchArgs, direction, promote, recopy};
 use crate::cli::failure::conclude;
 use crate::cli::json::Json;
 use crate::cli::{CliError, timestamp};
-use crate::client::Cluster;
 use crate::client::groups::NamedPartition;
 use crate::config::{MirrorState, SecurityProtocol, StoredMirror, TopicMirror};
 use crate::insight::mirrors::{MirrorStatus, MirroredTopic};
@@ -121,7 +120,7 @@ pub(super) fn run(args: &ReverseArgs) -> Result<(), CliError> {
         bail!("{problem}; fill a new cluster with `millstream mirror create`");
     }
     require_mirroring(&mut source, "the source")?;
-    refuse_wrong_direction(&mut source, &status)?;
+    let unordered = direction::check(&mut source, &status)?;
     let mut reversal = Reversal {
         sides: MirrorSides { source, target },
         scope,
@@ -131,6 +130,7 @@ pub(super) fn run(args: &ReverseArgs) -> Result<(), CliError> {
     };
     let way_back = reversal.check_way_back(args, &status)?;
     let diverged = reversal.describe(args)?;
+    direction::refuse_deletion(&unordered, &diverged)?;
     if !execute {
         return reversal.plan.not_executed();
     }
@@ -153,27 +153,6 @@ pub(super) fn run(args: &ReverseArgs) -> Result<(), CliError> {
         topic_count(count)
     );
     conclude(missed.is_some(), &[], reversal.plan.executed(&summary))
-}
-
-/// After a reverse and a failover, both sides have a switched copy of the other's topic. A recopy in
-/// the wrong direction would delete the side that has had the clients since.
-fn refuse_wrong_direction(source: &mut Cluster, forward: &MirrorStatus) -> Result<(), CliError> {
-    let switched = forward.topics.iter().filter(|it| it.is_switched());
-    let switches = BTreeMap::from_iter(switched.map(|it| (&it.id, it.mirror.since)));
-    let has_taken_over = |theirs: &MirroredTopic| {
-        let ours = switches.get(&theirs.mirror.source_topic.to_string());
-        theirs.is_switched() && ours.is_some_and(|since| theirs.mirror.since > *since)
-    };
-    for back in source.through_failover(MirrorStatus::read_all).map_err(at_source)? {
-        let remedy = format!(
-            "if the clients have moved there, run `millstream mirror reverse {}` there. To give up \
-             its records instead, first run `millstream configs delete --topic TOPIC mirror.name` there",
-            back.name()
-        );
-        let newer = names(&back, has_taken_over);
-        refuse_any("the source has switched later than this cluster", newer, &remedy)?;
-    }
-    Ok(())
 }
 
 fn refuse_diverged(topics: &BTreeSet<String>) -> Result<(), CliError> {
@@ -529,8 +508,10 @@ impl Reversal<'_> {
             &earlier.collect(),
             &mut self.plan,
         )?;
+        let continued = &kept - &diverged;
+        direction::count_switch(&mut self.sides, &stage.forward, &continued)?;
         let source = &mut self.sides.source;
-        mirrored::set_state(source, &(&kept - &diverged), MirrorState::Copying, ChangeMode::Apply)
+        mirrored::set_state(source, &continued, MirrorState::Copying, ChangeMode::Apply)
             .map_err(at_source)?;
         let before = mirrored::reread(source, scope)?;
         recopy::replace(source, scope, &before, replaced, limit)?;

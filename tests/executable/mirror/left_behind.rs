@@ -20,6 +20,8 @@ fn a_reverse_at_the_site_that_was_lost_keeps_the_records_of_the_other() {
     run(&west, "mirror reverse m --execute");
     run(&east, "mirror failover m --execute");
     east.produce(&["a"], b"since the failover\n");
+    // The clock of the west is far ahead.
+    run(&west, "configs set --topic a mirror.since.ms=9999999999999");
     for line in ["mirror reverse m", "mirror reverse m --recopy --execute"] {
         expect(&west, line, 1, "the source has switched later than this cluster: a;");
     }
@@ -149,4 +151,26 @@ fn verify_compares_and_counts_the_records_after_an_open_transaction() {
     expect(&target, "mirror verify m --topics plain", 3, "differ: 1, at offsets 5 to 5");
     expect(&target, "mirror verify m --topics compacted", 1, "open transaction at offset 1");
     producers.into_iter().for_each(commit);
+}
+
+#[test]
+fn after_a_cancelled_reverse_neither_site_is_deleted_until_one_is_given_up() {
+    let (east, west) = mirrored(&["a"]);
+    run(&west, "mirror reverse m --execute");
+    let producer = begin(&west, &east, "a");
+    let killed = Load::start(east.command(&["mirror", "reverse", "m", "--execute"]));
+    await_text(&west, "mirror status m", "draining");
+    drop(killed);
+    run(&west, "mirror failover m --execute");
+    commit(producer);
+    run(&east, "mirror failover m --execute");
+    east.produce(&["a"], b"east\n");
+    west.produce(&["a"], b"west\n");
+    let line = "mirror reverse m --recopy --execute";
+    for site in [&east, &west] {
+        expect(site, line, 1, "may have had the clients last: a;");
+    }
+    run(&west, "configs delete --topic a mirror.name");
+    run(&east, line);
+    await_text(&west, "consume a", "east\n");
 }

@@ -218,6 +218,10 @@ fn review_topic(
         }
         _ => return Err(refused_transition(topic, from, to)),
     }
+    // Until the reverse has finished, either site may be the next to take the clients.
+    if to == Some(Draining) {
+        after.remove(TopicMirror::SWITCHES);
+    }
     if !after.contains_key(TopicMirror::STOPPED) {
         TopicMirror::remove(after, &[TopicMirror::STOPPED]);
     }
@@ -245,6 +249,7 @@ fn check_mark(name: &str, value: &str) -> Result<(), String> {
         TopicMirror::SINCE if !value.parse::<i64>().is_ok_and(|it| it >= 0) => {
             Some("expected milliseconds since 1970")
         }
+        TopicMirror::SWITCHES if value.parse::<u32>().is_err() => Some("expected a count"),
         TopicMirror::RECOPY if !matches!(value, "true" | "false") => Some("expected true or false"),
         TopicMirror::STOPPED | TopicMirror::RESET | TopicMirror::FIRST_PRODUCER => {
             Some("only brokers set this")
@@ -257,7 +262,7 @@ fn check_mark(name: &str, value: &str) -> Result<(), String> {
 /// Refuses a change of the marks that the checks of a copy and its switch depend on.
 fn check_same_copy(before: &Settings, after: &Settings) -> Result<(), String> {
     let is_fixed = |name: &&String| match TopicMirror::base_name(name) {
-        TopicMirror::STATE | TopicMirror::RECOPY => false,
+        TopicMirror::STATE | TopicMirror::RECOPY | TopicMirror::SWITCHES => false,
         TopicMirror::STOPPED => after.contains_key(TopicMirror::STOPPED),
         other => is_mirror_setting(other),
     };

@@ -124,6 +124,9 @@ pub(super) static TOPIC_ROWS: &[Definition] = &[
         "The partitions that have finished a running switch; a long list continues in \
          mirror.reset.1 and so on."),
     mark("mirror.recopy", "If true, the mirror deletes the topic and copies it again."),
+    mark("mirror.switches",
+        "Counts the reversals of the topic; of two sites, the one with the higher count became the \
+         copy last."),
     mark("mirror.first.producer.id",
         "The cluster gives new producers no lower id, since the copied records have such ids."),
 ];

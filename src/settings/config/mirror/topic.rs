@@ -136,6 +136,9 @@ pub struct TopicMirror {
     pub wants_recopy: bool,
     /// The partitions that have reported their reset in the running switch.
     pub reset: BTreeSet<i32>,
+    /// Orders two sites that have copied the topic from each other: the higher count belongs to the
+    /// one that became the copy last. `None` before a reverse has finished, and after a cancelled one.
+    pub switches: Option<u32>,
 }
 
 impl TopicMirror {
@@ -146,6 +149,7 @@ impl TopicMirror {
     pub const STOPPED: &str = "mirror.stopped";
     pub const RESET: &str = "mirror.reset";
     pub const RECOPY: &str = "mirror.recopy";
+    pub const SWITCHES: &str = "mirror.switches";
     pub const FIRST_PRODUCER: &str = "mirror.first.producer.id";
 
     /// Reads a topic's own settings. `None` for an ordinary topic.
@@ -161,6 +165,7 @@ impl TopicMirror {
             stopped: items(Self::STOPPED).filter_map(MirrorStop::from_item).collect_tree(),
             wants_recopy: text(Self::RECOPY) == "true",
             reset: items(Self::RESET).filter_map(|it| it.parse::<i32>().ok()).collect_tree(),
+            switches: text(Self::SWITCHES).parse().ok(),
         })
     }
 
