@@ -3,13 +3,19 @@
 //! Such records are no loss: the copy moves on if a group has an offset in the partition, and none
 //! has one below the source's log start. A survey lists the groups of each broker and reads their
 //! offsets, one call at a time. Partitions that are overtaken meanwhile wait for the next survey.
+//!
+//! A broker lists only the groups that it coordinates. The survey is therefore whole only if each
+//! partition of `__consumer_offsets` has the same leader before and after it. ACLs may hide that topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::partition::Setback;
 use super::{CallKind, CopyHost, MirrorCopier, SourceResult};
 use crate::config::StopCause;
+use crate::metadata::OFFSETS_TOPIC;
+use crate::mirror::rounds::source::metadata_call;
 use crate::protocol::messages::list_groups::{ListGroupsRequest, ListGroupsResponse};
+use crate::protocol::messages::metadata::MetadataResponse;
 use crate::protocol::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
 use crate::protocol::{Call, CallFailure, CallResponse, ErrorCode};
 use crate::types::{NodeId, PartitionIndex, TopicPartition, Uuid};
@@ -24,6 +30,8 @@ pub(super) struct ConsumptionSurvey {
     waiting: BTreeSet<TopicPartition>,
     /// The partitions of the running survey, each with whether a group has consumed its gap.
     surveyed: BTreeMap<TopicPartition, bool>,
+    /// The leader and epoch of each partition of `__consumer_offsets` at the start of the survey.
+    coordinators: Option<BTreeMap<i32, (i32, i32)>>,
     unlisted: Vec<NodeId>,
     /// The groups whose offsets are yet to be read, with their coordinator.
     unread: Vec<(NodeId, String)>,
@@ -32,6 +40,7 @@ pub(super) struct ConsumptionSurvey {
 
 #[derive(Clone, Copy, Debug)]
 enum SurveyQuestion {
+    Coordinators,
     Groups,
     Offsets,
 }
@@ -51,6 +60,28 @@ impl ConsumptionSurvey {
             self.waiting.remove(&id);
             self.surveyed.remove(&id);
         }
+    }
+
+    fn coordinators_listed(&mut self, response: CallResponse<'_>) -> Result<(), SurveyFailure> {
+        let response: MetadataResponse<'_> =
+            response.decode().map_err(|_| SurveyFailure::Lasting)?;
+        let topic = response.topics.iter().find(|it| it.name == Some(OFFSETS_TOPIC));
+        let brokers = BTreeSet::from_iter(response.brokers.iter().map(|it| it.node_id));
+        let partitions = topic.iter().flat_map(|it| it.partitions);
+        let found = BTreeMap::from_iter(
+            partitions.map(|it| (it.partition_index, (it.leader_id, it.leader_epoch))),
+        );
+        let is_whole = !brokers.is_empty()
+            && topic.is_none_or(|it| it.error_code != ErrorCode::LeaderNotAvailable.code())
+            && found.values().all(|(leader, _)| brokers.contains(leader))
+            && self.coordinators.as_ref().is_none_or(|before| *before == found);
+        if !is_whole {
+            return check_code(ErrorCode::CoordinatorNotAvailable.code());
+        }
+        if self.coordinators.replace(found).is_none() {
+            self.unlisted = brokers.into_iter().map(NodeId::new).collect();
+        }
+        Ok(())
     }
 }
 
@@ -75,7 +106,7 @@ impl MirrorCopier {
             survey.surveyed.extend(
                 core::mem::take(&mut survey.waiting).into_iter().zip(core::iter::repeat(false)),
             );
-            (survey.unlisted, survey.unread) = (survey.brokers.clone(), Vec::new());
+            (survey.coordinators, survey.unlisted, survey.unread) = Default::default();
         }
         let (question, node, call) = if let Some((node, group)) = survey.unread.pop() {
             let request =
@@ -83,8 +114,10 @@ impl MirrorCopier {
             (SurveyQuestion::Offsets, node, Call::new(2..=7, &request))
         } else if let Some(node) = survey.unlisted.pop() {
             (SurveyQuestion::Groups, node, Call::new(0..=5, &ListGroupsRequest::default()))
+        } else if let Some(node) = survey.brokers.first() {
+            (SurveyQuestion::Coordinators, *node, metadata_call(Some(&[OFFSETS_TOPIC])))
         } else {
-            return self.end_survey(Ok(()), host);
+            return self.end_survey(Err(SurveyFailure::Passing(Setback::Unreachable)), host);
         };
         match self.send(CallKind::Survey(node), (call, Vec::new()), (0, Vec::new()), host) {
             true => self.survey.in_flight = Some(question),
@@ -99,13 +132,18 @@ impl MirrorCopier {
         host: &mut dyn CopyHost,
     ) {
         let question = self.survey.in_flight.take().expect("the survey has made the call");
+        let is_last =
+            matches!(question, SurveyQuestion::Coordinators) && self.survey.coordinators.is_some();
         let outcome = match (&result, question) {
             (Err(CallFailure::Unsupported), _) => Err(SurveyFailure::Lasting),
             (Err(_), _) => Err(SurveyFailure::Passing(Setback::Unreachable)),
+            (Ok(frame), SurveyQuestion::Coordinators) => {
+                self.survey.coordinators_listed(frame.response())
+            }
             (Ok(frame), SurveyQuestion::Groups) => self.groups_listed(node, frame.response()),
             (Ok(frame), SurveyQuestion::Offsets) => self.offsets_read(frame.response(), host),
         };
-        if outcome.is_err() {
+        if outcome.is_err() || is_last {
             self.end_survey(outcome, host);
         }
     }

@@ -9,6 +9,7 @@ use super::{
     LocalLog, MirrorCopier,
 };
 use crate::controller::MirrorChange;
+use crate::metadata::OFFSETS_TOPIC;
 use crate::peers::ReceivedFrame;
 use crate::protocol::messages::fetch::{
     FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData,
@@ -101,6 +102,8 @@ pub(super) struct ModelSource {
     pub(super) throttle_time_ms: i32,
     /// The offset of each group in the first partition, or else its error code.
     pub(super) groups: BTreeMap<&'static str, Result<i64, ErrorCode>>,
+    /// The leader of the only partition of `__consumer_offsets`.
+    pub(super) coordinator: i32,
     /// The requests, and the partitions that the fetches among them have listed.
     pub(super) asked: (usize, usize),
     session: BTreeMap<i32, SessionEntry>,
@@ -114,16 +117,23 @@ fn encoded<'a>(version: i16, message: &impl Message<'a>) -> Vec<u8> {
 
 impl ModelSource {
     fn metadata(&self, version: i16, body: &[u8]) -> Vec<u8> {
-        assert!(
-            MetadataRequest::decode(body, version).is_ok_and(|it| !it.allow_auto_topic_creation)
-        );
-        let partition =
-            |partition_index| MetadataResponsePartition { partition_index, ..Default::default() };
-        let partitions = Vec::from_iter((0..self.logs.len() as i32).map(partition));
+        let request = MetadataRequest::decode(body, version).expect("a valid request");
+        assert!(!request.allow_auto_topic_creation);
+        let (name, count, leader_id) =
+            match request.topics.into_iter().flatten().any(|it| it.name == Some(OFFSETS_TOPIC)) {
+                true => (OFFSETS_TOPIC, 1, self.coordinator),
+                false => (self.topic, self.logs.len() as i32, 0),
+            };
+        let partition = |partition_index| MetadataResponsePartition {
+            partition_index,
+            leader_id,
+            ..Default::default()
+        };
+        let partitions = Vec::from_iter((0..count).map(partition));
         let (Self { error_code, topic_id, .. }, partitions) = (self, Array::new(&partitions));
         let topics = [MetadataResponseTopic {
             error_code: *error_code,
-            name: Some(self.topic),
+            name: Some(name),
             topic_id: *topic_id,
             partitions,
             ..Default::default()

@@ -301,6 +301,18 @@ fn a_copy_moves_past_deleted_records_if_all_groups_of_the_partition_had_consumed
 }
 
 #[test]
+fn no_gap_counts_as_consumed_while_some_groups_have_no_coordinator() {
+    let mut it = CopyRehearsal::new(13, 1);
+    it.source.logs[0] = log_of(6, &[&MORE, &MORE, &MORE]);
+    (it.source.groups, it.source.coordinator) = ([("app", Ok(6))].into(), -1);
+    it.pass(60);
+    assert_eq!((it.stop(), it.host.logs[0].start), (None, Offset::ZERO));
+    it.source.groups.insert("slow", Ok(5));
+    it.source.coordinator = 0;
+    it.stops_unchanged(StopCause::Overtaken);
+}
+
+#[test]
 fn a_gap_stops_only_a_copy_that_may_have_missed_tombstones() {
     for (pause, began_lately, stops) in [(10, false, false), (100, false, true), (100, true, false)]
     {
