@@ -66,6 +66,13 @@ impl RegistryArg {
         self.registry.is_some()
     }
 
+    /// Whether no option, variable or profile names a registry, so that the brokers' own is used.
+    pub(super) fn is_of_brokers(&self, bootstrap: &Bootstrap) -> Result<bool, CliError> {
+        let settings =
+            bootstrap.settings()?.for_registry("--registry", self.registry.as_deref())?;
+        Ok(settings.registry_urls()?.is_none())
+    }
+
     /// For a command that also talks to brokers, so that its login is meant for them.
     pub(super) fn beside(
         &self,

@@ -21,6 +21,8 @@ pub struct MirrorReport {
     /// The time since the start of the last round that found all topics, settings and ACLs in place.
     /// Only one shard of the cluster has it.
     pub topics_age: Option<Duration>,
+    /// Set if the source has a `_schemas` of which this cluster has no copy.
+    pub leaves_schemas: bool,
     /// Topics, settings and groups that are left out on purpose, each as a sentence with the reason.
     pub skipped: Vec<String>,
     /// Current failures. They may quote the source.

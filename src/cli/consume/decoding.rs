@@ -9,6 +9,7 @@ use crate::cli::json::Json;
 use crate::cli::registry_access::{RegistryArg, SchemaParts};
 use crate::cli::{Bootstrap, CliError, units};
 use crate::client::Cluster;
+use crate::insight::mirrors::ForeignSchemaIds;
 use crate::record::Record;
 use crate::registry::client::{FramedData, RecordPart, RegistryClient, SchemaLabel, printable};
 use crate::schemas::ParsedSchema;
@@ -43,6 +44,8 @@ impl DecodingArgs {
         Ok(Some(SchemaDecoder {
             client,
             parts,
+            brokers: self.registry.is_of_brokers(bootstrap)?.then(|| cluster.apart()),
+            foreign_ids: BTreeMap::new(),
             schemas: BTreeMap::new(),
             cached_bytes: 0,
             failures: 0,
@@ -89,6 +92,9 @@ impl DecodedPart {
 pub(super) struct SchemaDecoder {
     client: RegistryClient,
     parts: SchemaParts,
+    /// The cluster, if the registry is its own. One that the user names may be a mirror's source's.
+    brokers: Option<Cluster>,
+    foreign_ids: BTreeMap<String, Option<ForeignSchemaIds>>,
     schemas: BTreeMap<SchemaLabel, Result<ParsedSchema, String>>,
     cached_bytes: usize,
     /// The number of records with a part that could not be decoded.
@@ -113,9 +119,15 @@ impl SchemaDecoder {
             }
             match FramedData::of(record, part) {
                 Some(Ok(framed)) => {
-                    *outcome = self
-                        .decode_part(framed)
-                        .map_err(|error| failure!("{}: {error}", place()))?
+                    let foreign = self.foreign_ids(origin.topic)?;
+                    *outcome = match foreign.map(|it| it.check(framed.label, record.timestamp)) {
+                        Some(Err(problem)) => {
+                            DecodedPart::Failed(format!("schema {}: {problem}", framed.label))
+                        }
+                        _ => self
+                            .decode_part(framed)
+                            .map_err(|error| failure!("{}: {error}", place()))?,
+                    }
                 }
                 Some(Err(problem)) => *outcome = DecodedPart::Failed(problem),
                 None if part == RecordPart::Value
@@ -141,6 +153,14 @@ impl SchemaDecoder {
         }
         self.failures += u64::from(decoded.iter().any(|it| matches!(it, DecodedPart::Failed(_))));
         Ok(decoded)
+    }
+
+    fn foreign_ids(&mut self, topic: &str) -> Result<Option<&ForeignSchemaIds>, CliError> {
+        let Some(brokers) = &mut self.brokers else { return Ok(None) };
+        if !self.foreign_ids.contains_key(topic) {
+            self.foreign_ids.insert(topic.to_owned(), ForeignSchemaIds::of(brokers, topic)?);
+        }
+        Ok(self.foreign_ids[topic].as_ref())
     }
 
     fn decode_part(&mut self, framed: FramedData<'_>) -> Result<DecodedPart, CliError> {

@@ -92,5 +92,6 @@ fn describe(status: &MirrorStatus, plan: &mut MirrorPlan) {
         of its output"
             .to_owned(),
     );
+    plan.note_all("warning", status.missing_schemas().map(|it| it.finding));
     status.gaps.iter().for_each(|gap| plan.note(gap.clone()));
 }

@@ -54,6 +54,7 @@ pub(super) fn run(args: &PromoteArgs) -> Result<(), CliError> {
     let sides = &mut MirrorSides { source: target.mirror_source(&status.settings)?, target };
     let mut plan = MirrorPlan::new(&scope.name, report.json);
     plan.table("topics", "These topics become writable here", status.topics.iter().map(topic_row));
+    plan.note_all("warning", status.missing_schemas().map(|it| it.finding));
     if !execute {
         describe_waits(sides, scope, &args.losses, &mut plan)?;
         plan.note(format!(

@@ -379,6 +379,9 @@ pub(super) fn search(
     viewer.ask(|cluster| {
         cluster.set_read_committed(search.reads_committed);
         let mut topic = cluster.topic(&search.topic, false)?;
+        if let Some(decoder) = &mut decoder {
+            decoder.set_topic(cluster, &search.topic)?;
+        }
         let leaderless = topic.partitions.iter().filter(|it| it.leader < 0).count();
         let whole = search.spans(cluster, &mut topic)?;
         let (spare, timeout) = (cluster.apart(), cluster.timeout());

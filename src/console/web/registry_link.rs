@@ -9,7 +9,9 @@ use std::time::Instant;
 
 use super::failure::ApiError;
 use super::lock;
+use crate::client::{ClientError, Cluster};
 use crate::config::{BrokerSettings, SecurityOptions};
+use crate::insight::mirrors::ForeignSchemaIds;
 use crate::record::Record;
 use crate::registry::client::{
     FramedData, HttpRegistry, RecordPart, RegistryClient, RegistryUrl, RestEndpoint, RestFailure,
@@ -30,6 +32,8 @@ const NO_REGISTRY: &str = "this node has no schema registry: set `schema.registr
 
 pub(super) struct ConsoleRegistry {
     client: Option<Result<RegistryClient, String>>,
+    /// Unset if the operator has named a registry, which may be that of a mirror's source.
+    is_own: bool,
     worker: Mutex<SchemaWorker>,
 }
 
@@ -101,7 +105,8 @@ impl ConsoleRegistry {
                 }))
             }),
         };
-        Self { client, worker: Mutex::default() }
+        let is_own = settings.operation.console_registry_url.is_none();
+        Self { client, is_own, worker: Mutex::default() }
     }
 
     /// A client for one request of a viewer with this permission.
@@ -125,6 +130,8 @@ impl ConsoleRegistry {
     ) -> Option<SearchDecoder<'_>> {
         self.is_set().then(|| SearchDecoder {
             client: self.client(permission).map_err(|error| error.message),
+            is_own: self.is_own,
+            foreign_ids: None,
             worker: &self.worker,
             deadline: Instant::now() + REQUEST_TIME_MAX,
             sources: BTreeMap::new(),
@@ -145,6 +152,8 @@ pub(super) type PartDecoding = Option<Result<DecodedJson, String>>;
 pub(super) struct SearchDecoder<'a> {
     /// Becomes an error when the registry fails, so that a search waits for it only once.
     client: Result<RegistryClient, String>,
+    is_own: bool,
+    foreign_ids: Option<ForeignSchemaIds>,
     worker: &'a Mutex<SchemaWorker>,
     deadline: Instant,
     sources: BTreeMap<SchemaLabel, Result<SchemaSource, String>>,
@@ -152,9 +161,23 @@ pub(super) struct SearchDecoder<'a> {
 }
 
 impl SearchDecoder<'_> {
+    /// Call before the first record.
+    pub(super) fn set_topic(
+        &mut self,
+        cluster: &mut Cluster,
+        topic: &str,
+    ) -> Result<(), ClientError> {
+        if self.is_own {
+            self.foreign_ids = ForeignSchemaIds::of(cluster, topic)?;
+        }
+        Ok(())
+    }
+
     pub(super) fn decode(&mut self, record: &Record<'_>, part: RecordPart) -> PartDecoding {
         let decoded = FramedData::of(record, part)?.and_then(|framed| {
-            self.decode_framed(framed).map_err(|problem| {
+            let foreign = self.foreign_ids.as_ref();
+            let checked = foreign.map_or(Ok(()), |it| it.check(framed.label, record.timestamp));
+            checked.and_then(|()| self.decode_framed(framed)).map_err(|problem| {
                 format!("schema {}: {problem:.PROBLEM_CHARS_MAX$}", framed.label)
             })
         });

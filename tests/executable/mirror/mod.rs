@@ -10,6 +10,7 @@ mod losses;
 mod offsets;
 mod proxy;
 mod read_only;
+mod schemas;
 mod settings;
 mod source_changes;
 mod verify;

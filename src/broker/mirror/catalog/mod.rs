@@ -28,7 +28,7 @@ use super::rounds::{RoundAge, RoundProgress, RoundWork, SyncAnswer, SyncFacts, S
 use crate::acl::AclResource;
 use crate::config::{MirrorSettings, MirrorState, can_be_mirrored};
 use crate::controller::MirrorChange;
-use crate::metadata::{IN_SYNC_MIN_SETTING, Image, validate_topic_name};
+use crate::metadata::{IN_SYNC_MIN_SETTING, Image, SCHEMAS_TOPIC, validate_topic_name};
 use crate::protocol::messages::describe_acls::DescribeAclsResponse;
 use crate::protocol::messages::describe_configs::DescribeConfigsResponse;
 use crate::protocol::{ApiKey, CallResponse, CallResult, ErrorCode};
@@ -117,6 +117,8 @@ pub struct CatalogCopier {
     /// The notes of the last round that read all settings.
     setting_notes: BTreeMap<String, (String, usize)>,
     all_settings_due: Instant,
+    /// As of the last list of the source's topics.
+    leaves_schemas: bool,
 }
 
 impl RoundWork for CatalogCopier {
@@ -158,7 +160,13 @@ impl RoundWork for CatalogCopier {
         let SyncAnswer::Source(result) = answer else { unreachable!("only the source is asked") };
         let mut upgraded = Vec::new();
         match wait {
-            CatalogWait::Topics => self.pass.topics_listed(round, result),
+            CatalogWait::Topics => {
+                self.pass.topics_listed(round, result);
+                if !self.pass.is_described {
+                    let schemas = self.pass.undescribed.get(SCHEMAS_TOPIC);
+                    self.leaves_schemas = schemas.is_some_and(|it| !has_schemas(facts, it.id));
+                }
+            }
             CatalogWait::Settings(asked) => {
                 let result = upgrade(ApiKey::DescribeConfigs, result, &mut upgraded);
                 self.settings_described(facts, round, asked, result);
@@ -193,7 +201,8 @@ impl RoundWork for CatalogCopier {
         RoundProgress::Waits
     }
 
-    fn report(age: RoundAge, report: &mut MirrorReport) {
+    fn report(&self, age: RoundAge, report: &mut MirrorReport) {
+        report.leaves_schemas |= self.leaves_schemas;
         report.topics_age = age.is_complete.then_some(age.age);
     }
 }
@@ -202,6 +211,21 @@ fn upgrade<'a>(api: ApiKey, result: CallResult<'a>, buffer: &'a mut Vec<u8>) -> 
     let Ok(CallResponse { version: 0, body }) = result else { return result };
     *buffer = as_version_1(api, body).unwrap_or_default();
     Ok(CallResponse { version: 1, body: buffer })
+}
+
+/// Whether `_schemas` here is a copy of the source's, which has the id `original`, or is about to be.
+fn has_schemas(facts: &SyncFacts<'_>, original: Uuid) -> bool {
+    let mirror = facts.mirror;
+    match facts.topics.named(SCHEMAS_TOPIC) {
+        Some((_, Some(copy))) => {
+            copy.name == mirror.name || original != Uuid::ZERO && copy.source_topic == original
+        }
+        // After a reverse of other topics, the source's is the copy of this one.
+        Some((_, None)) => {
+            mirror.state == MirrorState::Switched && mirror.takes_topic(SCHEMAS_TOPIC)
+        }
+        None => mirror.state == MirrorState::Copying && mirror.takes_topic(SCHEMAS_TOPIC),
+    }
 }
 
 /// Decides whether a topic of the source is created, followed or left alone.

@@ -198,7 +198,7 @@ impl RoundWork for OffsetCopier {
         progress
     }
 
-    fn report(age: RoundAge, report: &mut MirrorReport) {
+    fn report(&self, age: RoundAge, report: &mut MirrorReport) {
         (report.offsets_age, report.has_copied_offsets) = (Some(age.age), age.is_complete);
     }
 }

@@ -99,7 +99,7 @@ pub trait RoundWork: Default + Debug {
         round: &mut SyncRound<Self::Wait>,
     ) -> RoundProgress;
 
-    fn report(age: RoundAge, report: &mut MirrorReport);
+    fn report(&self, age: RoundAge, report: &mut MirrorReport);
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -287,7 +287,7 @@ impl<W: RoundWork> SyncRounds<W> {
             SyncActivity::Idle => RoundAge { age: Duration::ZERO, is_complete: true },
             _ => RoundAge { age: now.since(self.copied_until), is_complete: self.is_complete },
         };
-        W::report(age, report);
+        self.work.report(age, report);
         report.skipped.extend_from_slice(&self.skipped);
         report.problems.extend_from_slice(&self.problems);
     }

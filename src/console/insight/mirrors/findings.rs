@@ -27,6 +27,7 @@ impl MirrorStatus {
         all.extend(self.lagging());
         all.extend(self.waiting());
         all.extend(self.old_offsets());
+        all.extend(self.missing_schemas());
         let remedy = format!(
             "the mirror tries again by itself; `millstream mirror resume {name}` takes a new \
              --source or --source-config"
@@ -220,6 +221,14 @@ impl MirrorStatus {
             Some(self.found(Warning, "mirrors", &text, &remedy))
         });
         found.collect()
+    }
+
+    pub fn missing_schemas(&self) -> Option<Diagnosis> {
+        let text = "the source's _schemas is not copied, so a switch leaves the records without the \
+                    schemas that their ids name";
+        let remedy = "mirror _schemas too, into a cluster without its own; or keep the source's \
+                      registry, or copy it with `millstream schemas import` before the switch";
+        self.leaves_schemas.then(|| self.found(Warning, "mirrors", text, remedy))
     }
 
     fn old_offsets(&self) -> Option<Diagnosis> {

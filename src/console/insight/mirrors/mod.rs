@@ -2,6 +2,7 @@
 //! brokers' documents, and `findings` judges the result.
 
 mod findings;
+mod foreign_ids;
 mod reading;
 #[cfg(test)]
 mod tests;
@@ -10,6 +11,7 @@ use core::fmt;
 use core::time::Duration;
 use std::sync::Arc;
 
+pub use self::foreign_ids::ForeignSchemaIds;
 use super::units;
 use crate::config::{MirrorSettings, MirrorState, MirrorStop, TopicMirror};
 pub use crate::runtime::CopyFigures;
@@ -34,6 +36,8 @@ pub struct MirrorStatus {
     pub offsets_wait: Option<Duration>,
     /// The time since the start of the last round that found all topics, settings and ACLs in place.
     pub topics_age: Option<Duration>,
+    /// Set if the source has a `_schemas` of which this cluster has no copy.
+    pub leaves_schemas: bool,
     pub skipped: Vec<String>,
     pub problems: Vec<String>,
     /// A sentence for each running broker whose figures are missing.
