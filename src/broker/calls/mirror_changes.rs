@@ -9,8 +9,8 @@ use crate::protocol::messages::alter_partition::{
 };
 use crate::protocol::{Array, Call, CallResult, ErrorCode};
 use crate::types::{
-    BrokerEpoch, CollectTree as _, LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp,
-    TopicPartition, Uuid,
+    BrokerEpoch, CollectTree as _, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerId,
+    Timestamp, TopicPartition, Uuid,
 };
 
 const CREATE: i8 = 0;
@@ -18,6 +18,9 @@ const UPDATE: i8 = 1;
 const STOP: i8 = 2;
 const RESET: i8 = 3;
 const ACLS: i8 = 4;
+/// A controller fails the whole request over an unknown kind, so the next ones are sent as `later_kind`.
+const REVOKED_ACLS: i8 = 5;
+const SKIP_PRODUCER_IDS: i8 = 6;
 
 pub(crate) fn call(broker: NodeId, epoch: BrokerEpoch, changes: &[MirrorChange]) -> Call {
     let settings = lists_of(changes, |change| match change {
@@ -27,7 +30,9 @@ pub(crate) fn call(broker: NodeId, epoch: BrokerEpoch, changes: &[MirrorChange])
         _ => Vec::new(),
     });
     let acls = lists_of(changes, |change| match change {
-        MirrorChange::Acls { acls, .. } => acls.iter().map(acl_item).collect(),
+        MirrorChange::Acls { acls, .. } | MirrorChange::RevokedAcls { acls, .. } => {
+            acls.iter().map(acl_item).collect()
+        }
         _ => Vec::new(),
     });
     let items = changes.iter().zip(settings.iter().zip(&acls)).map(|(change, (settings, acls))| {
@@ -88,8 +93,16 @@ fn item(change: &MirrorChange) -> MirrorItem<'_> {
         MirrorChange::Reset { id, leader_epoch, at } => {
             MirrorItem { time_ms: at.get(), ..of_leader(RESET, id, leader_epoch) }
         }
+        MirrorChange::SkipProducerIds { id, highest } => MirrorItem {
+            later_kind: SKIP_PRODUCER_IDS,
+            producer_id: highest.get(),
+            ..of_leader(UPDATE, id, &LeaderEpoch::UNKNOWN)
+        },
         MirrorChange::Acls { mirror, .. } => {
             MirrorItem { kind: ACLS, mirror, ..Default::default() }
+        }
+        MirrorChange::RevokedAcls { mirror, .. } => {
+            MirrorItem { kind: UPDATE, later_kind: REVOKED_ACLS, mirror, ..Default::default() }
         }
     }
 }
@@ -113,7 +126,8 @@ pub(crate) fn change_of(item: &MirrorItem<'_>) -> Option<MirrorChange> {
     let id =
         TopicPartition { topic: item.topic_id, partition: PartitionIndex::new(item.partition) };
     let (leader_epoch, time) = (LeaderEpoch::new(item.leader_epoch), Timestamp::new(item.time_ms));
-    Some(match item.kind {
+    let acls = || item.acls.iter().map(|it| acl_of(&it)).collect::<Option<_>>();
+    Some(match if item.later_kind == 0 { item.kind } else { item.later_kind } {
         CREATE => MirrorChange::Create {
             mirror: item.mirror.into(),
             topic: item.topic_name.to_owned(),
@@ -133,9 +147,10 @@ pub(crate) fn change_of(item: &MirrorItem<'_>) -> Option<MirrorChange> {
             MirrorChange::Stop { id, leader_epoch, stop }
         }
         RESET => MirrorChange::Reset { id, leader_epoch, at: time },
-        ACLS => {
-            let acls = item.acls.iter().map(|it| acl_of(&it)).collect::<Option<_>>()?;
-            MirrorChange::Acls { mirror: item.mirror.into(), acls }
+        ACLS => MirrorChange::Acls { mirror: item.mirror.into(), acls: acls()? },
+        REVOKED_ACLS => MirrorChange::RevokedAcls { mirror: item.mirror.into(), acls: acls()? },
+        SKIP_PRODUCER_IDS => {
+            MirrorChange::SkipProducerIds { id, highest: ProducerId::new(item.producer_id) }
         }
         _ => return None,
     })
@@ -193,7 +208,9 @@ mod tests {
         let mut changes = vec![
             MirrorChange::Update { topic, partitions: 8, settings: settings() },
             MirrorChange::Reset { id, leader_epoch, at: since },
+            MirrorChange::SkipProducerIds { id, highest: ProducerId::new(11) },
             MirrorChange::Acls { mirror: "m".into(), acls: vec![acl_of(&acl).unwrap()] },
+            MirrorChange::RevokedAcls { mirror: "m".into(), acls: vec![acl_of(&acl).unwrap()] },
         ];
         changes.extend([None, Some(topic)].map(|replaces| {
             let (mirror, topic, settings) = ("m".into(), "t".to_owned(), settings());

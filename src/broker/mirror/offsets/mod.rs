@@ -51,7 +51,7 @@ pub enum OffsetWait {
     End(TopicPartition),
     ShareStarts(Arc<str>),
     ShareCopy(Arc<str>, ShareStarts),
-    /// A comparison or a commit of `rows` offsets, of which `falls` may be lowered.
+    /// A comparison or a commit of `rows` offsets, of which `falls` were seen to fall.
     Copy {
         group: Arc<str>,
         rows: usize,
@@ -198,7 +198,7 @@ impl RoundWork for OffsetCopier {
         progress
     }
 
-    fn report(age: RoundAge, report: &mut MirrorReport) {
+    fn report(&self, age: RoundAge, report: &mut MirrorReport) {
         (report.offsets_age, report.has_copied_offsets) = (Some(age.age), age.is_complete);
     }
 }
