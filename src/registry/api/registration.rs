@@ -153,6 +153,15 @@ impl<'a> RestHandler<'a> {
         content: &SchemaContent,
         normalize: bool,
     ) -> Decided<Arc<StoredSchema>> {
+        // Clients fetch references through aliases, and would decode by another schema.
+        let mut referred = content.references.iter().map(|it| it.plain_subject());
+        if let Some(alias) = referred.find(|name| self.catalog.meant_by(name) != *name) {
+            return Err(RestError::invalid_schema(format!(
+                "it refers to '{alias}', which is an alias: refer to '{}' instead",
+                self.catalog.meant_by(alias)
+            ))
+            .into());
+        }
         let reasons = self.incompatibilities(subject, content, None)?;
         if !reasons.is_empty() {
             let message = format!(

@@ -177,6 +177,7 @@ impl RestHandler<'_> {
             // Clients fetch references through aliases, and would decode by another schema.
             let mut versions = self.catalog.versions(subject).iter();
             if self.mode(scope) != RegistryMode::Import
+                && self.catalog.meant_by(subject) != target
                 && versions.any(|it| self.catalog.referrers(subject, it.number).next().is_some())
             {
                 return Err(

@@ -402,17 +402,26 @@ impl RegistryClient {
 
     /// `None` removes the scope's own level. Its rules, its alias and the like stay.
     pub fn set_level(&self, subject: Option<&str>, level: Option<&str>) -> Result<(), RestFailure> {
-        match level {
-            Some(level) => self.set_config(subject, json!({ "compatibility": level })),
-            None if self
-                .config(subject)?
-                .keys()
-                .any(|it| it != "compatibility" && it != "normalize") =>
-            {
-                self.set_config(subject, json!({ "compatibility": null }))
-            }
-            None => optional(self.send("DELETE", &scoped("config", subject), None)).map(drop),
+        if level.is_some() || self.has_more_than_level(subject)? {
+            return self.set_config(subject, json!({ "compatibility": level }));
         }
+        optional(self.send("DELETE", &scoped("config", subject), None)).map(drop)
+    }
+
+    /// `normalize=false` counts only if it overrides the global setting, so that a registry which
+    /// shows this default, and takes no null, still gets a DELETE.
+    fn has_more_than_level(&self, subject: Option<&str>) -> Result<bool, RestFailure> {
+        let mut config = self.config(subject)?;
+        config.remove("compatibility");
+        let normalizes =
+            |config: &Map<String, Value>| config.get("normalize") == Some(&json!(true));
+        if config.contains_key("normalize")
+            && !normalizes(&config)
+            && !normalizes(&self.config(None)?)
+        {
+            config.remove("normalize");
+        }
+        Ok(!config.is_empty())
     }
 
     /// The scope's own mode. Some registries have no modes.

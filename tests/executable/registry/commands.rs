@@ -94,6 +94,26 @@ fn schemas_are_shown_checked_and_deleted() {
     }
 }
 
+#[test]
+fn a_deletion_follows_no_alias_and_a_reset_keeps_the_other_settings() {
+    let (node, registry) = Registry::start(&[]);
+    registry.register("real", ORDER);
+    registry.ok("PUT /config/other", &json!({ "alias": "real" }));
+    says(&node, "schemas delete other --permanent", 1, "other is an alias of real");
+    assert_eq!(registry.get("/subjects/real/versions"), json!([1]));
+
+    for (global, name, value) in [
+        (false, "alias", json!("real")),
+        (false, "normalize", json!(true)),
+        (true, "normalize", json!(false)),
+    ] {
+        registry.ok("PUT /config", &json!({ "normalize": global }));
+        registry.ok("PUT /config/s", &json!({ "compatibility": "FULL", name: value }));
+        says(&node, "schemas compatibility s --reset", 0, "BACKWARD");
+        assert_eq!(registry.ok("DELETE /config/s", &Value::Null)[name], value);
+    }
+}
+
 /// Writes a `Sale` of 4711 cents whose GUID and message index are in a header.
 fn produce_with_guid(node: &Node, registry: Registry) {
     let guid =

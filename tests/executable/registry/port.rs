@@ -442,6 +442,39 @@ fn a_controller_asks_for_a_login_if_its_brokers_do() {
     eventually(readiness, |status| *status == 200);
 }
 
+/// Without a leader, a registration is first decided on the node's last state, and then again.
+#[test]
+fn a_registration_that_is_denied_without_a_leader_stays_denied() {
+    let [quorum, listener] = [(); 2].map(|()| free_address());
+    let shared = format!(
+        "controller.quorum.voters=1@{quorum}\ncontroller.listener.names=CONTROLLER\n\
+         super.users=User:ANONYMOUS;User:root\n{AUTHORIZER}"
+    );
+    let controller = PortNode::start(&format!(
+        "{shared}\nnode.id=1\nprocess.roles=controller\nlisteners=CONTROLLER://{quorum}"
+    ));
+    let own =
+        format!("{shared}\nnode.id=2\nprocess.roles=broker\nlisteners=PLAINTEXT://{listener}");
+    let leader = PortNode::start(&own);
+    let [root, sam] = ["root", "sam"].map(|user| {
+        leader.run(&format!("users create {user} --new-password-stdin"), "right");
+        let login = basic(&format!("{user}:right"));
+        controller.await_code(&login, 200);
+        login
+    });
+    let register = |subject: &str, login: &str| {
+        controller.connect().ask(&format!("POST /subjects/{subject}/versions"), login, SCHEMA)
+    };
+    eventually(|| register("first", &root), |code| *code == 200);
+    leader.broker.stop().unwrap();
+
+    // One request or another is waiting when the leader returns.
+    let _returned = launch(&leader.folder, &own);
+    let code = eventually(|| register("secret", &sam), |code| *code < 50000);
+    assert_eq!(code, 40301);
+    assert_eq!(controller.connect().ask("GET /subjects/secret/versions", &root, ""), 40401);
+}
+
 #[test]
 fn a_connection_ends_with_its_certificate() {
     let folder = Folder::temporary();

@@ -98,3 +98,36 @@ fn settings_are_copied_or_named_with_their_subjects() {
     assert_eq!(target.ok("GET /subjects/b/versions/1", &Value::Null)["subject"], "a");
     assert_eq!(target.ok("GET /schemas/ids/2", &Value::Null)["subject"], "c");
 }
+
+#[test]
+fn an_import_deletes_nothing_through_an_alias_of_the_target() {
+    let [source, target] = <[MemoryRegistry; 2]>::default();
+    source.register("a", "int");
+    assert_eq!(target.import(&source), Ok(Vec::new()));
+    target.register("other", "long");
+    target.ok("PUT /config/a", &json!({ "alias": "other" }));
+    source.ok("DELETE /subjects/a/versions/1", &Value::Null);
+    assert!(target.import(&source).unwrap_err()[0].contains("is an alias in the target"));
+    assert_eq!(target.ok("GET /subjects/other/versions", &Value::Null), json!([1]));
+}
+
+/// Answers the request for aliases with this status.
+struct WithoutAliases(u16, MemoryRegistry);
+
+impl RegistryTransport for WithoutAliases {
+    fn send(&self, method: &str, target: &str, body: Option<&str>) -> Result<Vec<u8>, RestFailure> {
+        match target.contains("aliases=true") {
+            true => Err(RestFailure::of_response(self.0, b"{}")),
+            false => self.1.send(method, target, body),
+        }
+    }
+}
+
+#[test]
+fn a_list_that_is_denied_or_throttled_is_not_taken_for_empty() {
+    for (status, is_unknown) in [(400, true), (404, true), (401, false), (403, false), (429, false)]
+    {
+        let client = RegistryClient::new(WithoutAliases(status, MemoryRegistry::default()));
+        assert_eq!(client.subjects_and_aliases().is_ok(), is_unknown, "{status}");
+    }
+}
