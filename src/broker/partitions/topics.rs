@@ -36,6 +36,8 @@ pub struct TopicEntry {
     /// The subjects of the keys and of the values, if any of them are validated.
     pub(super) subjects: Option<Arc<[Option<String>; 2]>>,
     is_standalone: bool,
+    /// The replication factor that a restored topic has yet to get back, or 0.
+    former_replicas: usize,
 }
 
 impl TopicEntry {
@@ -88,13 +90,17 @@ impl TopicEntry {
         }
     }
 
-    /// Whether a standalone broker must refuse records with acks=all, because the partition has
-    /// fewer in-sync replicas than `min.insync.replicas`. Always false in a cluster, where the
-    /// leader checks this when it appends.
+    /// Whether records with acks=all must be refused, because the partition has fewer replicas than
+    /// `min.insync.replicas`. In a cluster the leader checks this when it appends, but lowers the
+    /// minimum to the number of replicas. That must not weaken a restored topic that waits for its
+    /// other replicas.
     pub fn lacks_replicas(&self, partition: i32) -> bool {
         let state = usize::try_from(partition).ok().and_then(|it| self.topic.partitions.get(it));
-        let in_sync = state.map_or(0, |state| state.in_sync_replicas.len());
-        in_sync < self.settings.in_sync_replicas_min as usize && self.is_standalone
+        let least = self.settings.in_sync_replicas_min as usize;
+        match self.is_standalone {
+            true => state.map_or(0, |state| state.in_sync_replicas.len()) < least,
+            false => state.is_some_and(|it| it.replicas.len() < least.min(self.former_replicas)),
+        }
     }
 
     /// Returns the timestamp for all records if the topic uses `LogAppendTime`.
@@ -278,6 +284,7 @@ impl Topics {
                 subjects: validated_subjects(&topic.name, &settings),
                 settings: Arc::new(settings),
                 is_standalone: broker.cluster.is_none(),
+                former_replicas: image.former_replicas(*id).unwrap_or(0),
             };
             self.by_id.insert(*id, entry);
             self.by_name.insert(Arc::clone(&topic.name), *id);
@@ -313,6 +320,7 @@ mod tests {
             holds_schemas: name == SCHEMAS_TOPIC,
             subjects: None,
             is_standalone: true,
+            former_replicas: 0,
             settings: Arc::new(TopicSettings::resolve(&settings, &broker(&[])).unwrap()),
             topic: Arc::new(Topic {
                 id: Uuid::from_halves(id, id),

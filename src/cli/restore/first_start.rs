@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::mirrors;
 use super::schemas::SchemaRestore;
 use crate::cli::CliError;
-use crate::client::{Cluster, OffsetAt, groups, offsets};
+use crate::client::{Cluster, OffsetAt, groups, offsets, share_groups};
 use crate::migration::RestorePlan;
 
 /// How long one request may be repeated.
@@ -35,7 +35,7 @@ pub(super) fn run(
     data: &str,
 ) -> Result<(), CliError> {
     let failed = |error: io::Error| CliError::io("the restored broker", &error);
-    let mut broker = spawn(settings, data).map_err(failed)?;
+    let mut broker = spawn(plan, settings, data).map_err(failed)?;
     let mut lines = BufReader::new(broker.stdout.take().expect("it is piped")).lines();
     let Some(port) = lines.by_ref().map_while(Result::ok).find_map(|it| it.parse::<u16>().ok())
     else {
@@ -53,11 +53,14 @@ pub(super) fn run(
 }
 
 /// The settings go through a pipe, because they may have a secret.
-fn spawn(settings: &str, data: &str) -> io::Result<Child> {
+fn spawn(plan: &RestorePlan, settings: &str, data: &str) -> io::Result<Child> {
     let mut command = Command::new(env::current_exe()?);
     command.args(["serve", "--stop-with-parent", "--restoring", "--config", "/dev/stdin"]);
     command.args(["--data", data, "--listen", "127.0.0.1:0"]);
     command.args(SETTINGS.into_iter().flat_map(|setting| ["--set", setting]));
+    if let count @ 1.. = plan.share_partitions {
+        command.args(["--set", &format!("share.coordinator.state.topic.num.partitions={count}")]);
+    }
     let mut broker = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     broker.stdin.take().expect("it is piped").write_all(settings.as_bytes())?;
     Ok(broker)
@@ -81,8 +84,14 @@ fn fill(plan: &RestorePlan, schemas: &SchemaRestore<'_>, address: &str) -> Resul
             }
         }
     }
-    for (group, committed) in &plan.offsets {
-        groups::commit(&mut cluster, group, None, committed)?;
+    for (group, positions) in &plan.offsets {
+        if plan.share_groups.contains(group) {
+            cluster
+                .patience()
+                .retry(|| share_groups::set_starts(&mut cluster, group, positions))?;
+        } else {
+            groups::commit(&mut cluster, group, None, positions)?;
+        }
     }
     schemas.fill(plan, &mut cluster)?;
     mirrors::mark_schemas(plan, &mut cluster)

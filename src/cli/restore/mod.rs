@@ -1,6 +1,7 @@
 //! `millstream restore`.
 
 mod first_start;
+mod losses;
 mod mirrors;
 mod moment;
 mod report;
@@ -12,6 +13,7 @@ use std::{fs, io, thread};
 
 use clap::{Args, ValueEnum};
 
+use self::losses::{LossChoices, RestoreLoss};
 use self::schemas::SchemaRestore;
 use super::CliError;
 use super::bucket_access::{AccessSettings, BucketAccess};
@@ -27,14 +29,16 @@ use crate::types::ClusterId;
 
 /// Build a broker from the bucket of a lost cluster
 ///
-/// It gets the topics, settings, quotas, ACLs, schemas, committed offsets and all uploaded records. No segment is
-/// downloaded. Start it with `millstream serve`, and add further nodes to it. Without --execute, the command only
-/// shows its plan.
+/// It gets the topics, settings, quotas, ACLs, schemas, the offsets of groups and all uploaded records. No segment is
+/// downloaded. Start it with `millstream serve`, and add further nodes, with which the topics get their replicas back.
+/// If a group could skip records, the command refuses until --rewind or --accept-loss decides. Without --execute, it
+/// only shows its plan.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   millstream restore --config server.properties --data /var/lib/millstream
   millstream restore --config server.properties --data /var/lib/millstream --execute
+  millstream restore --config server.properties --data ./restored --rewind totals --accept-loss results --execute
   millstream restore --config server.properties --data ./staging --read-only --execute
   millstream restore --set remote.log.storage.url=file:///mnt/bucket --data ./restored --execute")]
 pub(super) struct RestoreArgs {
@@ -58,6 +62,8 @@ pub(super) struct RestoreArgs {
     /// The committed offsets that the groups get
     #[arg(long, value_name = "WHICH", default_value = "consistent")]
     offsets: OffsetsOption,
+    #[command(flatten)]
+    losses: LossChoices,
     /// Restore, instead of showing the plan
     #[arg(long)]
     execute: bool,
@@ -80,6 +86,10 @@ fn cluster_id(text: &str) -> Result<ClusterId, &'static str> {
 }
 
 impl RestoreArgs {
+    fn takes_newest(&self) -> bool {
+        matches!(self.offsets, OffsetsOption::Newest)
+    }
+
     fn check_empty(&self) -> Result<(), CliError> {
         if self.data.to_string_lossy().contains(',') {
             bail!("--data: expected one directory, without a comma");
@@ -112,9 +122,18 @@ pub(super) fn run(args: &RestoreArgs) -> Result<(), CliError> {
         backup: args.backup,
         offsets,
         is_read_only: args.read_only,
+        regains_replicas: !args.losses.accepts(RestoreLoss::Replicas),
     };
-    let read = || RestorePlan::read(&*store, options, super::timestamp::now());
-    let plan = read().map_err(CliError::Message)?;
+    let read = || -> Result<RestorePlan, CliError> {
+        let plan = RestorePlan::read(&*store, options, super::timestamp::now());
+        let mut plan = plan.map_err(CliError::Message)?;
+        args.losses.rewind(&mut plan).map_err(CliError::Message)?;
+        if args.execute {
+            args.losses.check(&plan, args.takes_newest())?;
+        }
+        Ok(plan)
+    };
+    let plan = read()?;
     let plan = match args.read_only || !args.execute {
         true => plan,
         false => watch_lost_cluster(&plan, &settings, read)?,
@@ -151,13 +170,13 @@ pub(super) fn run(args: &RestoreArgs) -> Result<(), CliError> {
 fn watch_lost_cluster(
     earlier: &RestorePlan,
     settings: &AccessSettings,
-    read: impl Fn() -> Result<RestorePlan, String>,
+    read: impl Fn() -> Result<RestorePlan, CliError>,
 ) -> Result<RestorePlan, CliError> {
     let wait =
         silence_of_stopped(earlier.heartbeat.map_or(settings.tiering.interval, |it| it.interval));
     eprintln!("watching the bucket for {} s, to see that the cluster is gone", wait.as_secs());
     thread::sleep(wait);
-    let plan = read().map_err(CliError::Message)?;
+    let plan = read()?;
     if plan.has_changed_since(earlier) {
         bail!(
             "cluster {} still writes to the bucket, so nothing was restored: stop all its brokers, \

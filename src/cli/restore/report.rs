@@ -1,7 +1,7 @@
 //! Prints the plan of a restore, or its result.
 
 use super::schemas::SchemaRestore;
-use super::{RestoreArgs, mirrors, moment};
+use super::{RestoreArgs, losses, mirrors, moment};
 use crate::cli::json::Json;
 use crate::cli::output::{print, print_json};
 use crate::cli::{CliError, timestamp, units};
@@ -54,10 +54,7 @@ fn warnings(plan: &RestorePlan) -> Vec<String> {
             ));
         }
     }
-    if plan.missing_offsets > 0 {
-        let partitions = units::count(plan.missing_offsets as u64, "partition");
-        all.push(format!("the bucket lacks the groups in {partitions} of __consumer_offsets"));
-    }
+    all.extend(losses::missing_groups(plan));
     if !plan.other_topics.is_empty() {
         let ids: Vec<_> = plan.other_topics.iter().map(ToString::to_string).collect();
         all.push(format!(
@@ -69,13 +66,29 @@ fn warnings(plan: &RestorePlan) -> Vec<String> {
     all.extend(plan.groups_that_may_skip().iter().map(|group| {
         format!(
             "group {group} may skip records: if it writes its results to a topic, its offsets may \
-             be ahead of the restored results. Rewind it with `millstream groups reset-offsets` \
-             before it starts"
+             be ahead of the restored results"
         )
     }));
     all.extend(plan.moment.iter().flat_map(moment::warnings));
     all.extend(mirrors::warnings(plan));
     all
+}
+
+/// Whole lines.
+fn remarks(plan: &RestorePlan, warnings: &[String], refusals: &[String]) -> String {
+    let rewound = plan.rewound.iter();
+    let mut text: String = rewound
+        .map(|group| format!("Group {group} goes back to its first restored records.\n"))
+        .collect();
+    if let count @ 2.. = plan.brokers_needed() {
+        text += &format!(
+            "Topics get their replicas back as brokers join, so start {count} in all. Until it has \
+             min.insync.replicas of them, a topic refuses acks=all.\n"
+        );
+    }
+    text.extend(warnings.iter().map(|it| format!("warning: {it}\n")));
+    text.extend(refusals.iter().map(|it| format!("the restore is refused: {it}\n")));
+    text
 }
 
 pub(super) fn show(
@@ -86,6 +99,7 @@ pub(super) fn show(
     let rows = Json::list(plan.topics.iter().flat_map(|it| partitions(it, schemas.end())));
     let (number, time) = (plan.backup.number, timestamp::format(plan.backup.written_at));
     let warnings = [warnings(plan), schemas.warnings.clone()].concat();
+    let refusals = args.losses.refusals(plan, args.takes_newest());
     if args.json {
         let backups = plan.backups.iter().map(|it| {
             let time = Json::text(timestamp::format(it.written_at));
@@ -100,11 +114,15 @@ pub(super) fn show(
             ("backups", Json::list(backups)),
             ("acls", plan.acl_count().into()),
             ("groups", plan.offsets.len().into()),
+            ("share_groups", Json::list(plan.share_groups.iter().map(Json::text))),
+            ("rewound_groups", Json::list(plan.rewound.iter().map(Json::text))),
+            ("brokers_needed", (plan.brokers_needed() as usize).into()),
             ("lowered_offsets", plan.lowered.into()),
             ("moment", plan.moment.as_ref().map_or(Json::Null, moment::json)),
             ("schemas", schemas.json()),
             ("partitions", rows),
             ("warnings", Json::list(warnings.iter().map(Json::text))),
+            ("refusals", Json::list(refusals.iter().map(Json::text))),
         ]));
     }
     let counts =
@@ -122,13 +140,13 @@ pub(super) fn show(
                 .to_owned()
         }
     };
-    let warnings: String = warnings.iter().map(|it| format!("warning: {it}\n")).collect();
+    let remarks = remarks(plan, &warnings, &refusals);
     print(format!(
         "cluster {}, backup {number} of {time}: {topics}, {acls}, {groups}\n\n{}\n\
          Records that were not uploaded are lost, so a transaction may come back in part.\n\
          Lowered to the end of their partitions: {lowered}.\n\
          The brokers' files of settings, users' passwords and delegation tokens are not in the bucket.\n\
-         {schemas}{moment}{warnings}{next}\n",
+         {schemas}{moment}{remarks}{next}\n",
         plan.cluster_id,
         rows.table().unwrap_or_default()
     ))

@@ -9,6 +9,7 @@ mod admission;
 mod bucket;
 mod deleted_credentials;
 mod feature;
+mod former_replicas;
 mod image;
 mod journal;
 mod kafka;

@@ -3,15 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::objects::Objects;
-use crate::metadata::{Image, OFFSETS_TOPIC};
 use crate::tier::{ClusterKeys, EndMarks, HistoryListing, OffsetsVersion, VersionName};
-use crate::types::PartitionIndex;
+use crate::types::{PartitionIndex, Uuid};
 
 #[derive(Debug, Default)]
 pub(super) struct StoredHistory {
     /// Unset in a bucket of format 10.
     pub(super) exists: bool,
-    /// The intact versions by the partition of `__consumer_offsets`, oldest first.
+    /// The intact versions by the partition in their names, oldest first.
     versions: BTreeMap<PartitionIndex, Vec<(VersionName, OffsetsVersion)>>,
     pub(super) marks: EndMarks,
     /// A sentence about each object that was passed over.
@@ -21,9 +20,13 @@ pub(super) struct StoredHistory {
 impl StoredHistory {
     /// Call this before reading the manifests. A running cluster drops versions as its marks advance,
     /// and marks as its manifests advance, so only this order finds objects that fit together.
-    pub(super) fn read(objects: Objects<'_>, image: &Image) -> Result<Self, String> {
-        let Some(topic) = image.topic_named(OFFSETS_TOPIC) else { return Ok(Self::default()) };
-        let folder = ClusterKeys(image.cluster_id.digest()).history(topic.id);
+    pub(super) fn read(
+        objects: Objects<'_>,
+        keys: ClusterKeys,
+        offsets_topic: Option<Uuid>,
+    ) -> Result<Self, String> {
+        let Some(topic) = offsets_topic else { return Ok(Self::default()) };
+        let folder = keys.history(topic);
         let listing = HistoryListing::of(objects.list(&folder)?);
         let exists = !listing.versions.is_empty() || !listing.marks.is_empty();
         let mut history = Self { exists, ..Self::default() };
@@ -53,7 +56,7 @@ impl StoredHistory {
         }))
     }
 
-    /// The newest version up to `number`, of each partition of `__consumer_offsets`.
+    /// The newest version up to `number`, of each coordinator.
     pub(super) fn up_to(&self, number: u64) -> Vec<&(VersionName, OffsetsVersion)> {
         let all = self.versions.values();
         all.filter_map(|it| it.iter().rfind(|(name, _)| name.number <= number)).collect()

@@ -7,11 +7,12 @@ mod history;
 mod mirrors;
 mod moment;
 mod objects;
+mod positions;
 mod role;
 mod schemas;
 
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use self::history::StoredHistory;
 pub use self::moment::{OffsetsChoice, RestoredMoment};
@@ -24,13 +25,13 @@ use crate::import::commit;
 use crate::log::RetentionLimits;
 use crate::metadata::{
     Broker, DirectoryState, Image, JournalEntry, MetadataRecord, OFFSETS_TOPIC, PartitionState,
-    SCHEMAS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, Topic, resource_type,
+    SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, Topic, resource_type,
 };
 use crate::prng::Prng;
 use crate::store::{META_PROPERTIES, MetaProperties};
 use crate::tier::{
-    BackedUpOffsets, BackupName, BucketOwner, ClusterBackup, ClusterKeys, Heartbeat, Manifest,
-    ObjectStore, ObjectVersion, Precondition, RestoreFence,
+    BackupName, BucketOwner, ClusterBackup, ClusterKeys, Heartbeat, Manifest, ObjectStore,
+    ObjectVersion, Precondition, RestoreFence,
 };
 use crate::types::{
     ClusterId, ColdSort as _, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicPartition, Uuid,
@@ -50,6 +51,8 @@ const KEEPING: [(&str, &str); 4] = [
 /// Clients ignore a leader whose epoch is below one that they have seen, and the lost cluster may
 /// have had elections after its last upload.
 const EPOCH_MARGIN: i32 = 100_000;
+/// The restored broker creates these anew.
+const INTERNAL_TOPICS: [&str; 3] = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC];
 const PARTITIONS_MAX: u64 = 10_000_000;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -70,6 +73,10 @@ impl RestoredPartition {
     pub fn end(&self) -> Offset {
         self.manifest.as_ref().map_or(Offset::ZERO, |it| it.end)
     }
+
+    pub fn start(&self) -> Offset {
+        self.manifest.as_ref().map_or(Offset::ZERO, |it| it.start)
+    }
 }
 
 #[derive(Debug)]
@@ -84,6 +91,23 @@ pub struct RestoredTopic {
 }
 
 impl RestoredTopic {
+    fn read(
+        topic: &Topic,
+        (count, replication_factor): (u32, u32),
+        read_partition: impl Fn(TopicPartition) -> Result<RestoredPartition, String>,
+        now: Timestamp,
+    ) -> Result<Self, String> {
+        let (id, name) = (topic.id, topic.name.to_string());
+        let indexes = (0..count as i32).map(PartitionIndex::new);
+        let partitions =
+            indexes.map(|partition| read_partition(TopicPartition { topic: id, partition }));
+        let partitions = partitions.collect::<Result<_, _>>()?;
+        let mut restored =
+            Self { id, name, replication_factor, partitions, replaced_settings: None };
+        restored.keep_records(topic, now);
+        Ok(restored)
+    }
+
     pub fn manifests(&self) -> impl Iterator<Item = &Manifest> {
         self.partitions.iter().flat_map(|it| &it.manifest)
     }
@@ -115,6 +139,8 @@ pub struct RestoreOptions {
     pub offsets: OffsetsChoice,
     /// A read-only copy cannot extend a manifest, so it adopts no segments.
     pub is_read_only: bool,
+    /// Unset if the operator gives up the topics' further replicas.
+    pub regains_replicas: bool,
 }
 
 #[derive(Debug)]
@@ -126,12 +152,21 @@ pub struct RestorePlan {
     pub topics: Vec<RestoredTopic>,
     /// By group, topic and partition. None is after its partition's end.
     pub offsets: BTreeMap<String, BTreeMap<(String, i32), Offset>>,
+    /// The groups whose `offsets` are the start offsets of a share group.
+    pub share_groups: BTreeSet<String>,
+    /// The groups that the operator has sent back to the start of their partitions.
+    pub rewound: BTreeSet<String>,
+    /// The topics that may have had results of the restored offsets, and do not get them back.
+    pub incomplete_topics: BTreeSet<String>,
     /// `None` if the offsets are the newest, by choice or because the bucket has no history.
     pub moment: Option<RestoredMoment>,
     /// The number of offsets that were lowered.
     pub lowered: usize,
     /// The partitions of `__consumer_offsets` of which the bucket has no backup.
     pub missing_offsets: usize,
+    /// The number of partitions of `__share_group_state`, and of those without a backup.
+    pub share_partitions: usize,
+    pub missing_share_partitions: usize,
     /// The ids of topics that have a folder and are not deleted, but are not in the backup.
     pub other_topics: Vec<Uuid>,
     pub heartbeat: Option<Heartbeat>,
@@ -139,6 +174,7 @@ pub struct RestorePlan {
     /// The topics have no partitions yet.
     image: Image,
     fence: RestoreFence,
+    regains_replicas: bool,
 }
 
 /// A topic's id, with its partition count and replication factor.
@@ -215,112 +251,66 @@ impl RestorePlan {
         let key = format!("{}{backup}", keys.backups());
         let remedy = format!("choose another with --backup, from {} on", backups[0].number);
         let (image, shapes) = objects.read(&key, &remedy, decode_backup)?.ok_or_else(missing)?;
-        let history = StoredHistory::read(objects, &image)?;
+        let newest = newer_image(objects, keys, &backups, backup)?;
+        // The first group may be younger than the chosen backup.
+        let offsets_id = |image: &Image| image.topic_named(OFFSETS_TOPIC).map(|topic| topic.id);
+        let offsets_topic = offsets_id(&image).or_else(|| offsets_id(newest.as_ref()?));
+        let history = StoredHistory::read(objects, keys, offsets_topic)?;
         let (deleted, folders) = (objects.list(&keys.deleted())?, objects.list(&keys.folder())?);
-        let (mut topics, mut missing_offsets) = (Vec::new(), 0);
-        for (id, (count, replication_factor)) in shapes {
+        let [missing_offsets, share_partitions] = [OFFSETS_TOPIC, SHARE_STATE_TOPIC].map(|name| {
+            let id = image.topic_named(name).map(|topic| topic.id);
+            shapes
+                .iter()
+                .find(|shape| Some(shape.0) == id)
+                .map_or(0, |(_, (count, _))| *count as usize)
+        });
+        let mut topics = Vec::new();
+        for (id, shape) in shapes {
             let topic = image.topic(id).expect("it is listed");
-            missing_offsets += if &*topic.name == OFFSETS_TOPIC { count as usize } else { 0 };
-            let is_internal =
-                [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC].contains(&&*topic.name);
-            if is_internal || deleted.contains(&id.to_string()) {
-                continue;
+            if !INTERNAL_TOPICS.contains(&&*topic.name) && !deleted.contains(&id.to_string()) {
+                let has_folder = folders.contains(&format!("{id}/"));
+                let partition = |id| match has_folder {
+                    true => objects.partition(&keys.partition(id), adopts, now),
+                    false => Ok(RestoredPartition::default()),
+                };
+                topics.push(RestoredTopic::read(topic, shape, partition, now)?);
             }
-            let has_folder = folders.contains(&format!("{id}/"));
-            let partition = |index| {
-                let id = TopicPartition { topic: id, partition: PartitionIndex::new(index) };
-                let found = has_folder.then(|| objects.partition(&keys.partition(id), adopts, now));
-                found.transpose().map(Option::unwrap_or_default)
-            };
-            let partitions = (0..count as i32).map(partition).collect::<Result<_, _>>()?;
-            let (name, replaced_settings) = (topic.name.to_string(), None);
-            let mut restored =
-                RestoredTopic { id, name, replication_factor, partitions, replaced_settings };
-            restored.keep_records(topic, now);
-            topics.push(restored);
         }
         topics.cold_sort_by(|one, other| one.name.cmp(&other.name));
-        let heartbeat = objects.read(&keys.heartbeat(), "delete it", Heartbeat::decode)?;
-        let newest = newer_image(objects, keys, &backups, backup)?;
-        let fence = next_fence(objects, keys, &image, newest.as_ref())?;
-        let other_topics = other_topics(&image, &folders, &deleted);
-        let (cluster_id, offsets) = (image.cluster_id, BTreeMap::new());
         let mut plan = Self {
-            cluster_id,
+            cluster_id: image.cluster_id,
             backups,
             backup,
             topics,
-            offsets,
+            offsets: BTreeMap::new(),
+            share_groups: BTreeSet::new(),
+            rewound: BTreeSet::new(),
+            incomplete_topics: BTreeSet::new(),
             moment: None,
             lowered: 0,
             missing_offsets,
-            other_topics,
-            heartbeat,
+            share_partitions,
+            missing_share_partitions: share_partitions,
+            other_topics: other_topics(&image, &folders, &deleted),
+            heartbeat: objects.read(&keys.heartbeat(), "delete it", Heartbeat::decode)?,
+            fence: next_fence(objects, keys, &image, newest.as_ref())?,
             owner: objects.owner(keys)?,
             image,
-            fence,
+            regains_replicas: options.regains_replicas,
         };
-        plan.read_offsets(objects, keys, &history, newest.as_ref())?;
+        if let Some(topic) = offsets_topic {
+            plan.read_offsets(objects, &keys.offsets(topic), &history, newest.as_ref())?;
+        }
+        plan.take_share_starts(&history);
         plan.apply_history(history, newest.as_ref(), options.offsets);
+        plan.find_incomplete_topics(newest.as_ref());
         Ok(plan)
     }
 
-    fn read_offsets(
-        &mut self,
-        objects: Objects<'_>,
-        keys: ClusterKeys,
-        history: &StoredHistory,
-        newest: Option<&Image>,
-    ) -> Result<(), String> {
-        const REMEDY: &str =
-            "put it back, or delete it to give up the newest offsets of its groups";
-        let Some(topic) = self.image.topic_named(OFFSETS_TOPIC) else { return Ok(()) };
-        let folder = keys.offsets(topic.id);
-        // The newest version stands in for a missing backup.
-        let mut backups: BTreeMap<String, Vec<BackedUpOffsets>> = BTreeMap::new();
-        for (name, version) in history.newest() {
-            let entries = version.0.iter().map(|(_, entry)| entry.clone());
-            backups.insert(name.partition.to_string(), entries.collect());
-        }
-        for name in objects.list(&folder)?.into_iter().filter(|name| name.parse::<u32>().is_ok()) {
-            let all =
-                objects.read(&format!("{folder}{name}"), REMEDY, BackedUpOffsets::decode_all)?;
-            backups.extend(all.map(|all| (name, all)));
-        }
-        self.missing_offsets = self.missing_offsets.saturating_sub(backups.len());
-        for BackedUpOffsets { group, topic, offsets } in backups.into_values().flatten() {
-            let Some(restored) = moment::named(&self.topics, &topic) else { continue };
-            // These offsets are the newest, and may belong to a later topic of this name.
-            let current = newest.and_then(|image| image.topic_named(&topic));
-            if current.is_some_and(|it| it.id != restored.id) {
-                continue;
-            }
-            for (partition, offset) in offsets {
-                let restored = restored.partitions.get(partition.get() as usize);
-                let Some(end) = restored.map(RestoredPartition::end) else { continue };
-                self.lowered += usize::from(offset > end);
-                let of_group = self.offsets.entry(group.clone()).or_default();
-                of_group.insert((topic.clone(), partition.get()), offset.min(end));
-            }
-        }
-        Ok(())
-    }
-
-    /// The groups that may have lost results. The bucket does not tell where a group writes, so these
-    /// are all groups that have consumed restored records while there is another topic. A consistent
-    /// moment keeps the results in tiered topics.
-    pub fn groups_that_may_skip(&self) -> Vec<&str> {
-        let keeps_results = |id| {
-            self.moment.is_some()
-                && self.image.topic(id).is_some_and(|it| asks_for_tiering(&it.settings))
-        };
-        let topics = self.topics.iter().filter(|it| it.name != SCHEMAS_TOPIC);
-        let lossy: Vec<_> = topics.filter(|it| !keeps_results(it.id)).collect();
-        let may_skip = |((topic, _), offset): (&(String, i32), &Offset)| {
-            *offset > Offset::ZERO && lossy.iter().any(|other| other.name != *topic)
-        };
-        let groups = self.offsets.iter().filter(|(_, offsets)| offsets.iter().any(may_skip));
-        groups.map(|(group, _)| group.as_str()).collect()
+    /// The number of brokers with which all topics have their replicas again.
+    pub fn brokers_needed(&self) -> u32 {
+        let factors = self.topics.iter().map(|topic| topic.replication_factor);
+        factors.filter(|_| self.regains_replicas).fold(1, u32::max)
     }
 
     /// A restored topic, with the settings that it has in the backup.
@@ -429,6 +419,10 @@ impl RestorePlan {
                 records.push(MetadataRecord::TopicRemoval { id: topic.id });
                 continue;
             };
+            let factor = restored.replication_factor;
+            if self.regains_replicas && factor > 1 {
+                records.push(MetadataRecord::former_replicas(topic.id, Some(factor)));
+            }
             let keeping = KEEPING.iter().filter(|_| restored.replaced_settings.is_some());
             records.extend(keeping.map(|(name, value)| {
                 MetadataRecord::setting(resource_type::TOPIC, &topic.name, name, Some(value))

@@ -111,9 +111,8 @@ impl RestorePlan {
         for (group, offsets) in &mut self.offsets {
             for ((name, index), offset) in offsets {
                 let topic = named(&self.topics, name).expect("only restored topics have offsets");
-                let manifest = topic.partitions[*index as usize].manifest.as_ref();
                 // With no offset or one below the start, `auto.offset.reset` could skip to the end.
-                let start = manifest.map_or(Offset::ZERO, |it| it.start);
+                let start = topic.partitions[*index as usize].start();
                 let found = earlier.get(&(group, topic.id, *index));
                 let safe = found.map_or(start, |it| start.max(*it));
                 if safe < *offset {

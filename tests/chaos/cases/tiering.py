@@ -7,6 +7,7 @@ import shutil
 import admin
 import batches
 import clients
+import codes
 import faults
 import users
 import wire
@@ -253,13 +254,17 @@ def restored_cluster(cluster):
     cluster.start(first)
     first.options = []
     expect("the state of the restored node", cluster.wait("the state", state) == before, True)
+    expect("the brokers that the plan asks for", result["brokers_needed"], 3)
+    alone = admin.offer(first, traffic.topics[0], "one copy").error_code
+    expect("acks=all below the former minimum", alone, codes.NOT_ENOUGH_REPLICAS)
     for node in others:
         node.settings["controller.quorum.bootstrap.servers"] = None
         node.options = ["--join", first.controller_address]
         cluster.start(node)
-    cluster.run("topics", "reassign", "--all", "--replication-factor", 3, "--execute")
     topics = {topic for topic, _ in cluster.partitions()}
     cluster.wait("three replicas of all topics", lambda: factors(cluster, *topics) == {3} and not admin.moving(cluster))
+    cluster.run("topics", "reassign", "--all", "--execute")
+    cluster.wait("the spreading of the leaders", lambda: not admin.moving(cluster))
     cluster.settle()
     with faults.killed(cluster, first):
         expect("the state without the restored node", cluster.wait("the state", state) == before, True)

@@ -6,7 +6,8 @@ use crate::config::{WITHHELD_SECRET, asks_for_tiering, broker_setting, is_mirror
 use crate::coordinator::group::Groups;
 use crate::io::{DiskQueue, DiskResult};
 use crate::metadata::{
-    FEATURES, Image, JournalEntry, LogIndex, MetadataRecord, SCHEMAS_TOPIC, Topic, resource_type,
+    FEATURES, IN_SYNC_MIN_SETTING, Image, JournalEntry, LogIndex, MetadataRecord, SCHEMAS_TOPIC,
+    Topic, resource_type,
 };
 use crate::partition::Partition;
 use crate::partitions::{Answer, Ask, Topics};
@@ -228,15 +229,38 @@ fn retention_of(topic: &Topic, topics: &Topics) -> Option<[MetadataRecord; 2]> {
     }))
 }
 
+/// A replicated topic's `min.insync.replicas` as a setting of its own, if it comes from the brokers'
+/// files. Only a cluster without eligible leader replicas takes it from there.
+fn in_sync_min_of(topic: &Topic, image: &Image, topics: &Topics) -> Option<MetadataRecord> {
+    let least = topics.by_id(topic.id)?.settings.in_sync_replicas_min;
+    let mut stored = image.settings(resource_type::BROKER, "").into_iter().chain([&topic.settings]);
+    let is_lost = least > 1
+        && topic.partitions.first()?.replicas.len() > 1
+        && !stored.any(|settings| settings.contains_key(IN_SYNC_MIN_SETTING));
+    is_lost.then(|| {
+        let value = least.to_string();
+        MetadataRecord::setting(
+            resource_type::TOPIC,
+            &topic.name,
+            IN_SYNC_MIN_SETTING,
+            Some(&value),
+        )
+    })
+}
+
 fn backup_of(image: &Image, topics: &Topics) -> ClusterBackup {
     let mut records = image.records();
     records.retain(is_backed_up);
     records.extend(withheld_secrets(image));
+    records.extend(image.topics().filter_map(|topic| in_sync_min_of(topic, image, topics)));
     records.extend(image.topics().filter_map(|topic| retention_of(topic, topics)).flatten());
     let RestoreFence(next) = RestoreFence::beyond(image.next_producer_id);
     records.push(MetadataRecord::ProducerIds { next });
     let shape = |topic: &Topic| {
-        let replicas = topic.partitions.first().map_or(0, |state| state.replicas.len());
+        let first = topic.partitions.first();
+        let replicas =
+            first.map_or(0, |it| it.replicas.len().saturating_sub(it.removing_replicas.len()));
+        let replicas = replicas.max(image.former_replicas(topic.id).unwrap_or(0));
         (topic.partitions.len() as u32, replicas as u32)
     };
     ClusterBackup {
@@ -270,5 +294,40 @@ fn is_backed_up(record: &MetadataRecord) -> bool {
                 .contains(kind)
         }
         _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{BrokerSettings, Machine, Sources};
+    use crate::metadata::PartitionState;
+    use crate::types::{NodeId, PartitionIndex};
+
+    #[test]
+    fn a_backup_has_the_replicas_that_topics_should_have_and_the_minimum_of_the_file() {
+        let (mut records, ids) = (Vec::new(), [1, 2].map(|half| Uuid::from_halves(half, half)));
+        let nodes = |count| Vec::from_iter((0..count).map(NodeId::new));
+        for (id, name, replicas, removing) in [(ids[0], "moving", 4, 1), (ids[1], "restored", 1, 0)]
+        {
+            let (replicas, removing_replicas) = (nodes(replicas), nodes(removing));
+            let state = PartitionState { replicas, removing_replicas, ..PartitionState::default() };
+            let partition = PartitionIndex::new(0);
+            records.push(MetadataRecord::Topic { id, name: name.to_owned() });
+            records.push(MetadataRecord::Partition { topic: id, partition, state });
+        }
+        records.push(MetadataRecord::former_replicas(ids[1], Some(3)));
+        let (empty, at) = (Image::new(Uuid::ZERO), LogIndex { term: 1, index: 1 });
+        let image = empty.apply(&JournalEntry { at, records }).unwrap();
+        let machine = Machine { memory_bytes: 1 << 30, cores: 2 };
+        let overrides = &["min.insync.replicas=2"];
+        let sources = Sources { file: None, overrides, machine, strict: true };
+        let mut topics = Topics::default();
+        topics.update(&image, &ids, &BrokerSettings::resolve(&sources).unwrap().settings);
+
+        let backup = backup_of(&image, &topics);
+        assert_eq!(backup.shapes, [(1, 3), (1, 3)]);
+        let restored = empty.apply(&JournalEntry::decode(&backup.entry).unwrap()).unwrap();
+        assert_eq!(restored.topic_named("moving").unwrap().settings[IN_SYNC_MIN_SETTING], "2");
     }
 }

@@ -1,12 +1,16 @@
-//! Feeds the [`HistoryWriter`] this shard's committed offsets and the ends of its tiered leaders.
+//! Feeds the [`HistoryWriter`] the positions of this shard's groups and the ends of its tiered leaders.
 
 use core::time::Duration;
 
 use super::backups::offsets_of;
 use super::{Recipient, TieringHost, partitions_of};
 use crate::config::asks_for_tiering;
-use crate::metadata::OFFSETS_TOPIC;
-use crate::tier::{BucketResult, HistoryRound, HistoryWriter, LeaderEnd, OffsetsVersion};
+use crate::coordinator::share::ShareStates;
+use crate::metadata::{Image, OFFSETS_TOPIC};
+use crate::tier::{
+    BackedUpOffsets, BucketResult, HistoryRound, HistoryWriter, LeaderEnd, OffsetsVersion,
+    VersionName,
+};
 use crate::trace::Event;
 use crate::types::{Instant, Offset, TopicPartition};
 
@@ -68,10 +72,13 @@ impl TieringHost<'_> {
                 offsets_of(groups).filter_map(|it| Some((image.topic_named(&it.topic)?.id, it)));
             (id.partition, OffsetsVersion(all.collect()))
         });
+        let shares = self.coordinators.loaded().map(|(id, states)| {
+            (VersionName::share_partition(id.partition), share_starts_of(states, image))
+        });
         let topics = image.topics().filter(|it| asks_for_tiering(&it.settings));
         let tiered =
             self.acts_for_cluster().then(|| topics.flat_map(|it| partitions_of(it)).collect());
-        Some(HistoryRound { folder, offsets: offsets.collect(), tiered })
+        Some(HistoryRound { folder, offsets: offsets.chain(shares).collect(), tiered })
     }
 
     /// `None` unless this shard leads the partition, with a log that agrees with the bucket.
@@ -89,4 +96,19 @@ impl TieringHost<'_> {
             uploaded_end: partition.tier.extent.uploaded_end,
         })
     }
+}
+
+fn share_starts_of(states: &ShareStates, image: &Image) -> OffsetsVersion {
+    let starts = Vec::from_iter(states.start_offsets());
+    let by_topic = starts.chunk_by(|(one, _), (other, _)| {
+        one.group == other.group && one.partition.topic == other.partition.topic
+    });
+    let entries = by_topic.filter_map(|starts| {
+        let (key, _) = starts[0];
+        let topic = image.topic(key.partition.topic)?;
+        let offsets = starts.iter().map(|(key, start)| (key.partition.partition, *start)).collect();
+        let (group, name) = (key.group.to_string(), topic.name.to_string());
+        Some((topic.id, BackedUpOffsets { group, topic: name, offsets }))
+    });
+    OffsetsVersion(entries.collect())
 }

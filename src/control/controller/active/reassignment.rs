@@ -1,4 +1,5 @@
-//! Moves partitions between brokers (KIP-455), and grows internal topics with the cluster.
+//! Moves partitions between brokers (KIP-455), and grows internal and restored topics with the
+//! cluster.
 
 use super::election::{PartitionRules, without};
 use super::{ActiveController, ControlError, in_sync_min_record};
@@ -7,9 +8,10 @@ use crate::controller::placement::{INTERNAL_REPLICAS, check_assignment, internal
 use crate::controller::schemas_topic;
 use crate::controller::striping::Striping;
 use crate::metadata::{
-    IN_SYNC_MIN_SETTING, Image, PartitionState, SCHEMAS_TOPIC, SHARE_STATE_TOPIC,
-    TRANSACTIONS_TOPIC, resource_type,
+    IN_SYNC_MIN_SETTING, Image, MetadataRecord, PartitionState, SCHEMAS_TOPIC, SHARE_STATE_TOPIC,
+    TRANSACTIONS_TOPIC, Topic, resource_type,
 };
+use crate::prng::Prng;
 use crate::trace::Event;
 use crate::types::{NodeId, TopicPartition};
 
@@ -87,6 +89,25 @@ fn cancelled(
     Ok(next)
 }
 
+/// The partitions of `topic` that can get further replicas up to `factor`, with their next states.
+fn grown(
+    rules: &PartitionRules<'_>,
+    topic: &Topic,
+    factor: usize,
+    striping: &mut Striping<'_>,
+    prng: &mut Prng,
+) -> Vec<(TopicPartition, PartitionState)> {
+    let mut grown = Vec::new();
+    for (id, state) in topic.states().filter(|it| it.1.removing_replicas.is_empty()) {
+        let mut target = state.replicas.clone();
+        striping.fill(prng, &mut target, factor);
+        if target != state.replicas {
+            grown.push((id, rules.settle(state, started(rules, state, &target))));
+        }
+    }
+    grown
+}
+
 impl ActiveController {
     /// Starts moving a partition to `target`; `None` cancels its reassignment.
     ///
@@ -120,14 +141,7 @@ impl ActiveController {
             let Some(topic) = image.topic_named(name) else { continue };
             let rules = PartitionRules::new(image, topic, self.defaults);
             let mut striping = Striping::new(image).only_active();
-            let mut grown = Vec::new();
-            for (id, state) in topic.states().filter(|it| it.1.removing_replicas.is_empty()) {
-                let mut target = state.replicas.clone();
-                striping.fill(&mut self.prng, &mut target, INTERNAL_REPLICAS);
-                if target != state.replicas {
-                    grown.push((id, rules.settle(state, started(&rules, state, &target))));
-                }
-            }
+            let grown = grown(&rules, topic, INTERNAL_REPLICAS, &mut striping, &mut self.prng);
             let Some(factor) = grown.iter().map(|it| it.1.replicas.len()).min() else { continue };
             let has_default_minimum = match name {
                 TRANSACTIONS_TOPIC => settings.transactions.in_sync_replicas_min.is_none(),
@@ -146,6 +160,37 @@ impl ActiveController {
             }
             let text = format!("raising the replication factor of {name} to {factor}");
             self.events.push(Event::Cluster(text));
+        }
+    }
+
+    /// Gives restored topics the replicas that they had in the lost cluster, as far as the brokers
+    /// allow. A topic that has them all is left to the operator from then on.
+    pub(super) fn grow_restored_topics(&mut self) {
+        let image = self.head.image();
+        let noted = Vec::from_iter(image.all_former_replicas());
+        if noted.is_empty() {
+            return;
+        }
+        let (mut striping, mut changes) = (Striping::new(image).only_active(), Vec::new());
+        for (id, factor) in &noted {
+            let Some(topic) = image.topic(*id) else { continue };
+            let rules = PartitionRules::new(image, topic, self.defaults);
+            changes.extend(grown(&rules, topic, *factor, &mut striping, &mut self.prng));
+        }
+        if !changes.is_empty() {
+            let text = format!("adding replicas to {} restored partitions", changes.len());
+            self.events.push(Event::Cluster(text));
+        }
+        for (id, next) in changes {
+            self.write_partition(id, &next);
+        }
+        for (id, factor) in noted {
+            let is_short = |state: &PartitionState| {
+                without(&state.replicas, &state.removing_replicas).len() < factor
+            };
+            if !self.head().topic(id).is_some_and(|topic| topic.partitions.iter().any(is_short)) {
+                self.write_records(&[MetadataRecord::former_replicas(id, None)]);
+            }
         }
     }
 }

@@ -254,6 +254,7 @@ impl ActiveController {
             self.change_broker(id, |broker| broker.is_fenced = false);
             if is_millstream {
                 self.grow_internal_topics(settings);
+                self.grow_restored_topics();
             }
         }
         let may_shut_down = beat.wants_shutdown && self.hand_over(id);

@@ -341,6 +341,17 @@ impl ShareStates {
         }
     }
 
+    /// The offsets before which the share partitions have finished all records, in the order of
+    /// their keys. A share partition that has yet to choose its start is left out.
+    pub fn start_offsets(&self) -> impl Iterator<Item = (&ShareKey, Offset)> {
+        self.entries.iter().filter_map(|(key, entry)| {
+            let cuts = self.image.log_cuts(key.partition);
+            let cut = entry.cut_state(&cuts, LeaderEpoch::new(i32::MAX));
+            let start = cut.as_ref().unwrap_or(&entry.state).start_offset;
+            (start >= Offset::ZERO).then_some((key, start))
+        })
+    }
+
     pub fn census(&self) -> ShareStateCensus {
         ShareStateCensus { partitions: self.entries.len(), memory_bytes: self.memory_bytes }
     }

@@ -45,7 +45,17 @@ impl EndMark {
 
     /// Whether a restore that could use `other` would always prefer this mark.
     pub(super) fn supersedes(&self, other: &Self) -> bool {
-        self.number > other.number && (self.is_uploaded || self.end <= other.end)
+        self.number > other.number
+            && self.leader_epoch >= other.leader_epoch
+            && (self.is_uploaded || self.end <= other.end)
+    }
+
+    /// The number up to which this mark holds, given all marks of its partition. Later versions may
+    /// have results at a leader that has continued the log, and that this one did not know of.
+    pub(super) fn trusted_number(&self, all: &[Self]) -> u64 {
+        let later =
+            all.iter().filter(|it| it.leader_epoch > self.leader_epoch && it.end >= self.end);
+        later.map(|it| it.number).fold(self.number, u64::min)
     }
 }
 
@@ -59,13 +69,17 @@ impl EndMarks {
         let marks = self.0.entry(id).or_default();
         let before = marks.clone();
         marks.retain(|it| it.end <= end);
-        if marks.last().is_none_or(|last| last.number < number) {
+        if marks.last().is_none_or(|last| last.number < number || last.leader_epoch != leader_epoch)
+        {
             // A segment is uploaded whole, so only its last mark matters. During a backlog the
             // oldest marks stay, because the uploads reach them first.
             let is_full = marks.len() >= MARKS_MAX;
+            let previous_epoch = marks.iter().nth_back(1).map(|it| it.leader_epoch);
             marks.pop_if(|last| {
                 let is_pending = !last.is_uploaded && last.end > uploaded_end;
-                is_full || last.end == end || (is_pending && last.end > last_segment)
+                // The first mark of an epoch limits those of the leader before.
+                let is_first = previous_epoch != Some(last.leader_epoch);
+                is_full || last.end == end || (is_pending && !is_first && last.end > last_segment)
             });
             let is_uploaded = before.iter().any(|it| it.end == end && it.is_uploaded);
             marks.push(EndMark { number, leader_epoch, end, is_uploaded });
@@ -80,7 +94,7 @@ impl EndMarks {
     /// The highest number whose results are all in a log with this end and these epochs; 0 if none.
     pub fn covered(&self, id: TopicPartition, end: Offset, epochs: &LeaderEpochs) -> u64 {
         let within = self.of(id).iter().filter(|it| it.is_within(end, epochs));
-        within.map(|it| it.number).max().unwrap_or(0)
+        within.map(|it| it.trusted_number(self.of(id))).max().unwrap_or(0)
     }
 
     pub(super) fn of(&self, id: TopicPartition) -> &[EndMark] {

@@ -1,4 +1,4 @@
-//! Earlier versions of the committed offsets, and the evidence by which a restore chooses one.
+//! Earlier versions of the groups' positions, and the evidence by which a restore chooses one.
 //!
 //! The bucket orders the events, so no clock is trusted:
 //!
@@ -6,6 +6,8 @@
 //!    all listed ones. So once a number is visible, all versions up to it have been taken.
 //! 2. A leader sees a number, *then* marks the end of its log. So the results of all versions up to
 //!    that number are before the mark.
+//! 3. A new leader marks its log before it takes a record. Its predecessor may go on marking until it
+//!    learns of the election, so its marks count only up to the number of that first one.
 //!
 //! A missing version or mark only makes a restore go further back.
 
@@ -20,6 +22,8 @@ pub use self::writer::{HistoryRound, HistoryWriter};
 
 /// The format version that introduced these objects.
 const FORMAT: u32 = 11;
+/// The format version that introduced the versions of share groups.
+const SHARES_FORMAT: u32 = 16;
 
 #[cfg(test)]
 mod tests;

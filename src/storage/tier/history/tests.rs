@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use super::marks::MARKS_MAX;
-use super::thinning::THINNED_AT;
+use super::thinning::{THINNED_AT, Thinning};
 use super::writer::VERSIONS_MAX;
 use super::*;
 use crate::log::LeaderEpochs;
@@ -190,4 +190,62 @@ fn records_of_a_later_epoch_do_not_satisfy_a_mark() {
         epochs.assign(LeaderEpoch::new(2), Offset::new(start));
         assert_eq!(marks.covered(output(0), Offset::new(30), &epochs), number);
     }
+}
+
+/// Runs a round of a shard that only leads `leader`, in a folder whose newest version is `number`.
+fn marks_after_round(
+    writer: &mut HistoryWriter,
+    number: u64,
+    leader: Option<LeaderEnd>,
+) -> EndMarks {
+    let (now, taken_at) = (Now::new(Instant::new(0), Timestamp::new(0)), Timestamp::new(0));
+    let name = VersionName { number, partition: PartitionIndex::new(0), taken_at };
+    writer.begin(Some(HistoryRound::default()), now, Duration::ZERO).unwrap();
+    let leaders = || Vec::from_iter(leader);
+    let listing = Ok(BucketDone::Names(vec![name.to_string()]));
+    let Some(BucketOp::Put { bytes, .. }) = writer.completed(listing, &leaders).unwrap() else {
+        return EndMarks::default();
+    };
+    assert!(writer.completed(Ok(BucketDone::Done), &leaders).unwrap().is_none());
+    EndMarks::decode(&bytes).unwrap()
+}
+
+#[test]
+fn a_deposed_leader_does_not_vouch_for_the_results_at_its_successor() {
+    let leader = |epoch, end| LeaderEnd {
+        id: output(0),
+        leader_epoch: LeaderEpoch::new(epoch),
+        end: Offset::new(end),
+        last_segment: Offset::new(10),
+        uploaded_end: Offset::new(10),
+    };
+    let [mut deposed, mut successor] = [1, 2].map(|run| HistoryWriter::new(run, Instant::new(0)));
+    marks_after_round(&mut successor, 5, None);
+    successor.leader_added(&leader(2, 10), Instant::new(0));
+    let own = marks_after_round(&mut successor, 8, Some(leader(2, 15)));
+    let stale = marks_after_round(&mut deposed, 9, Some(leader(1, 10)));
+    let mut all = own.clone();
+    all.merge(&stale);
+    let covered = |end| all.covered(output(0), Offset::new(end), &LeaderEpochs::default());
+    assert_eq!([covered(10), covered(15)], [5, 8]);
+
+    let (read, tiered) = (vec![("own".into(), own), ("stale".into(), stale)], [output(0)].into());
+    let thinning = Thinning { listing: HistoryListing::default(), read, tiered };
+    assert!(thinning.surplus().is_empty());
+}
+
+#[test]
+fn the_first_mark_of_an_epoch_stays_until_a_later_one_is_uploaded() {
+    let (mut marks, leader_epoch) = (EndMarks::default(), LeaderEpoch::new(2));
+    let mut note = |number, end, uploaded_end| {
+        let [end, uploaded_end] = [end, uploaded_end].map(Offset::new);
+        let leader =
+            LeaderEnd { id: output(0), leader_epoch, end, uploaded_end, ..LeaderEnd::default() };
+        marks.note(number, &leader);
+        Vec::from_iter(marks.of(output(0)).iter().map(|it| it.number))
+    };
+    note(5, 3, 0);
+    note(6, 4, 0);
+    assert_eq!(note(7, 5, 0), [5, 7]);
+    assert_eq!(note(7, 5, 5), [7]);
 }

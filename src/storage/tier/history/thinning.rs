@@ -32,7 +32,8 @@ impl Thinning {
         let mut all = EndMarks::default();
         self.read.iter().for_each(|(_, marks)| all.merge(marks));
         let uploaded = |id: &TopicPartition| {
-            all.of(*id).iter().filter(|it| it.is_uploaded).map(|it| it.number).max().unwrap_or(0)
+            let uploaded = all.of(*id).iter().filter(|it| it.is_uploaded);
+            uploaded.map(|it| it.trusted_number(all.of(*id))).max().unwrap_or(0)
         };
         let settled = self.tiered.iter().map(uploaded).min().unwrap_or(u64::MAX);
         let is_needed = |(id, marks): (&TopicPartition, &Vec<EndMark>)| {

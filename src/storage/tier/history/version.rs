@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use flatbuffers::FlatBufferBuilder;
 
-use super::FORMAT;
+use super::{FORMAT, SHARES_FORMAT};
 use crate::formats::history as format;
 use crate::tier::BackedUpOffsets;
 use crate::tier::envelope::{self, DAMAGED};
@@ -14,17 +14,30 @@ use crate::types::{PartitionIndex, Timestamp, Uuid};
 
 const MAGIC: u64 = u64::from_le_bytes(*b"MILLVERS");
 pub(super) const MARKS_PREFIX: &str = "ends-";
+/// The partitions of `__share_group_state` have the numbers from this one on. Earlier releases must
+/// parse these names too, since each coordinator has to number its versions above all others.
+const FIRST_SHARE_PARTITION: i32 = 1 << 30;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct VersionName {
     pub number: u64,
-    /// The partition of `__consumer_offsets`.
+    /// The partition of `__consumer_offsets`, or a [`VersionName::share_partition`].
     pub partition: PartitionIndex,
     /// Only for display.
     pub taken_at: Timestamp,
 }
 
 impl VersionName {
+    /// The number that stands for a partition of `__share_group_state`.
+    pub fn share_partition(index: PartitionIndex) -> PartitionIndex {
+        PartitionIndex::new(FIRST_SHARE_PARTITION | index.get())
+    }
+
+    /// Whether the version has the start offsets of share groups, instead of committed offsets.
+    pub fn has_share_groups(self) -> bool {
+        self.partition.get() >= FIRST_SHARE_PARTITION
+    }
+
     fn parse(name: &str) -> Option<Self> {
         let mut parts = name.splitn(3, '-');
         let parsed = Self {
@@ -44,7 +57,7 @@ impl fmt::Display for VersionName {
 
 #[derive(Debug, Default)]
 pub struct HistoryListing {
-    /// By the partition of `__consumer_offsets`, oldest first.
+    /// By the partition in their names, oldest first.
     pub versions: BTreeMap<PartitionIndex, Vec<VersionName>>,
     /// The names of the objects with [`EndMarks`](super::EndMarks).
     pub marks: Vec<String>,
@@ -66,12 +79,22 @@ impl HistoryListing {
     }
 }
 
-/// The groups of one partition of `__consumer_offsets`. Each entry has the id of its topic.
+/// The positions of the groups of one coordinator. Each entry has the id of its topic.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct OffsetsVersion(pub Vec<(Uuid, BackedUpOffsets)>);
 
 impl OffsetsVersion {
     pub fn encode(self) -> Vec<u8> {
+        self.encode_as(FORMAT)
+    }
+
+    /// An earlier release cannot read a version of share groups, which it would restore as consumer
+    /// groups.
+    pub(super) fn encode_for(self, name: VersionName) -> Vec<u8> {
+        self.encode_as(if name.has_share_groups() { SHARES_FORMAT } else { FORMAT })
+    }
+
+    fn encode_as(self, format_version: u32) -> Vec<u8> {
         let mut builder = FlatBufferBuilder::new();
         let ids: Vec<_> = self.0.iter().map(|(id, _)| format::TopicId::new(&id.bytes())).collect();
         let offsets = BackedUpOffsets::encode_all(self.0.into_iter().map(|(_, it)| it));
@@ -81,7 +104,7 @@ impl OffsetsVersion {
         };
         let table = format::OffsetsVersion::create(&mut builder, &arguments);
         builder.finish(table, None);
-        envelope::seal_as(FORMAT, MAGIC, builder.finished_data())
+        envelope::seal_as(format_version, MAGIC, builder.finished_data())
     }
 
     /// # Errors

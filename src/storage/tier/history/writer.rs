@@ -19,7 +19,7 @@ pub(super) const VERSIONS_MAX: usize = 4 * THINNED_AT;
 #[derive(Debug, Default)]
 pub struct HistoryRound {
     pub folder: String,
-    /// The partitions of `__consumer_offsets` that this shard coordinates.
+    /// The coordinators of this shard, by the partition in the names of their versions.
     pub offsets: Vec<(PartitionIndex, OffsetsVersion)>,
     /// All tiered partitions, on the one shard of the cluster that thins the history.
     pub tiered: Option<BTreeSet<TopicPartition>>,
@@ -80,10 +80,11 @@ impl HistoryWriter {
         self.next(&Vec::new)
     }
 
-    /// Marks a new partition before its first record. Without that mark, no version would qualify
-    /// until the partition's first upload.
+    /// Marks a partition before the first record of a leader epoch. Without that mark, no version
+    /// would qualify until a new partition's first upload, and a deposed leader would be believed.
     pub fn leader_added(&mut self, leader: &LeaderEnd, now: Instant) {
-        let is_new = leader.end.get() == 0 && self.marks.of(leader.id).is_empty();
+        let last = self.marks.of(leader.id).last();
+        let is_new = last.is_none_or(|mark| mark.leader_epoch != leader.leader_epoch);
         if let Some(number) = self.seen.filter(|_| is_new) {
             self.has_unsent_marks |= self.marks.note(number, leader);
             self.due = now;
@@ -134,11 +135,14 @@ impl HistoryWriter {
         let mut puts = Vec::new();
         for (partition, version) in round.offsets {
             let listed = listing.versions.get(&partition).map_or(&[][..], Vec::as_slice);
-            if (listed.is_empty() && version.0.is_empty()) || listed.len() >= VERSIONS_MAX {
+            let name = VersionName { number, partition, taken_at };
+            // Share groups have no other backup, so only an empty version shows that there are none.
+            let is_needless = listed.is_empty() && version.0.is_empty() && !name.has_share_groups();
+            if is_needless || listed.len() >= VERSIONS_MAX {
                 continue;
             }
-            let bytes = version.encode();
-            let (name, crc) = (VersionName { number, partition, taken_at }, crc32c(&bytes));
+            let bytes = version.encode_for(name);
+            let crc = crc32c(&bytes);
             // The newest version differs after a failed write, or a deposed coordinator's late one.
             if listed.last().is_none_or(|last| self.sent.get(&partition) != Some(&(*last, crc))) {
                 self.sent.insert(partition, (name, crc));

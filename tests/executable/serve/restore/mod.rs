@@ -2,6 +2,7 @@
 //! cluster from S3.
 
 mod conflicts;
+mod losses;
 mod moments;
 mod ownership;
 mod pages;
@@ -85,7 +86,13 @@ fn a_lost_broker_is_restored_from_its_bucket() {
         |plan| plan["lowered_offsets"] == 1 && plan["partitions"][0]["topic"] == "plain",
     );
     // The cluster's interval decides how long the command watches.
-    let hasty = ["--execute", "--set", "remote.log.manager.task.interval.ms=86400000"];
+    let hasty = [
+        "--execute",
+        "--offsets",
+        "newest",
+        "--set",
+        "remote.log.manager.task.interval.ms=86400000",
+    ];
     let refusal = restore.command(&hasty).output().unwrap();
     let said = String::from_utf8(refusal.stderr).unwrap();
     assert!(!refusal.status.success() && said.contains("still writes to the bucket"), "{said}");
@@ -208,8 +215,10 @@ fn missing_objects_and_an_interruption_are_named() {
     let plan = restore.report(&[]);
     assert_eq!(plan["partitions"][0]["missing_segments"], 1);
     assert!(plan["warnings"][1].as_str().unwrap().contains("lacks the groups in 1 partition"));
+    assert!(failure(restore.command(&["--execute"])).contains("--accept-loss group-offsets"));
 
-    let mut interrupted = restore.command(&["--execute"]).spawn().unwrap();
+    let mut interrupted =
+        restore.command(&["--execute", "--accept-loss", "group-offsets"]).spawn().unwrap();
     let directory = restore.folder.path().join("data");
     // A restore takes longer than this loop needs to see it begin.
     while !restore.folder.has("data/meta.properties") {

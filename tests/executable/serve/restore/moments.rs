@@ -9,19 +9,19 @@ use serde_json::json;
 
 use super::{Restore, Tiered, uploaded};
 
-fn create_tiered(it: &Tiered, name: &str) {
+pub(super) fn create_tiered(it: &Tiered, name: &str) {
     let tiered = "remote.storage.enable=true";
     it.node.run(&["topics", "create", name, "--partitions", "1", "--set", tiered]);
 }
 
-fn history(it: &Tiered) -> Vec<PathBuf> {
+pub(super) fn history(it: &Tiered) -> Vec<PathBuf> {
     let mut all = it.objects("");
     all.retain(|path| path.iter().any(|part| part == "history"));
     all
 }
 
 /// Consumes one record of `t`, and waits until a version has the new offset and all leaders saw it.
-fn advance(it: &Tiered, group: &str, offset: i64) {
+pub(super) fn advance(it: &Tiered, group: &str, offset: i64) {
     it.node.run(&["consume", "t", "--group", group, "--from", "beginning", "-n", "1"]);
     let is_wanted = |it: &BackedUpOffsets| it.group == group && it.offsets[0].1.get() == offset;
     let is_marked = || {
@@ -29,7 +29,8 @@ fn advance(it: &Tiered, group: &str, offset: i64) {
         let names = paths.iter().map(|it| it.file_name().unwrap().to_str().unwrap().to_owned());
         let listing = HistoryListing::of(names.collect());
         let read = |name: &str| fs::read(paths[0].with_file_name(name)).unwrap_or_default();
-        let newest = listing.versions.values().flatten().max()?;
+        let newest =
+            listing.versions.values().flatten().filter(|it| !it.has_share_groups()).max()?;
         let version = OffsetsVersion::decode(&read(&newest.to_string())).ok()?;
         version.0.iter().find(|(_, it)| is_wanted(it))?;
         let mut marks = EndMarks::default();
@@ -39,7 +40,7 @@ fn advance(it: &Tiered, group: &str, offset: i64) {
             .flat_map(|it| EndMarks::decode(&read(it)))
             .for_each(|it| marks.merge(&it));
         let current =
-            marks.0.values().filter(|all| all.iter().any(|it| it.number == newest.number));
+            marks.0.values().filter(|all| all.iter().any(|it| it.number >= newest.number));
         (current.count() == it.objects("manifest").len()).then_some(())
     };
     eventually(is_marked, Option::is_some);
@@ -145,4 +146,15 @@ fn an_earlier_backup_gets_no_offsets_of_a_recreated_topic() {
     for choice in ["consistent", "newest"] {
         assert_eq!(restore.report(&[early, ["--offsets", choice]].concat())["groups"], 0);
     }
+}
+
+#[test]
+fn a_backup_from_before_the_first_group_gets_its_offsets() {
+    let mut it = uploaded(2 * 1024);
+    let restore = Restore::of(&it);
+    let early = eventually(|| restore.report(&[]), |plan| plan["partitions"][0]["topic"] == "t");
+    advance(&it, "reader", 1);
+    eventually(|| restore.report(&[]), |plan| plan["groups"] == 1);
+    it.node.stop();
+    assert_eq!(restore.report(&["--backup", &early["backup"].to_string()])["groups"], 1);
 }

@@ -560,6 +560,25 @@ fn internal_topics_grow_to_three_replicas_unless_their_factor_is_set() {
 }
 
 #[test]
+fn restored_topics_get_their_former_replicas_back_once() {
+    let mut bench = ControlBench::with_brokers(1, &[]);
+    let topics = ["three", "two", "new"];
+    topics.iter().for_each(|name| bench.create(name, 2, 1).unwrap());
+    let [three, two, _] = topics.map(|name| bench.controller.head().topic_named(name).unwrap().id);
+    let deleted = Uuid::from_halves(9, 9);
+    let notes = [(three, 3), (two, 2), (deleted, 3)];
+    bench
+        .controller
+        .write_records(&notes.map(|it| MetadataRecord::former_replicas(it.0, Some(it.1))));
+    bench.commit();
+    for (id, factors, noted) in [(2, [2, 2, 1], 1), (3, [3, 2, 1], 0), (4, [3, 2, 1], 0)] {
+        bench.start(id, false);
+        assert_eq!(topics.map(|name| bench.partitions(name)[1].replicas.len()), factors);
+        assert_eq!(bench.controller.head().all_former_replicas().count(), noted);
+    }
+}
+
+#[test]
 fn dead_letters_and_kafka_4_3_brokers_exclude_each_other() {
     let as_kafka = |it: &mut Broker| _ = it.features.insert(SHARE_VERSION.into(), (0, 1));
     let mut bench = ControlBench::with_brokers(1, &[]);

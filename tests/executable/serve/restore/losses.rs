@@ -1,0 +1,85 @@
+//! The losses that a restore avoids, or refuses until an option names them.
+
+use std::fs;
+
+use millstream_testing::command::failure;
+use millstream_testing::waiting::eventually;
+use serde_json::{Value, json};
+
+use super::moments::{advance, create_tiered, history};
+use super::{Restore, Tiered, uploaded};
+
+#[test]
+fn groups_whose_results_may_be_lost_need_a_choice() {
+    let mut it = uploaded(3 * 1024);
+    it.node.run(&["topics", "create", "totals", "--set", "cleanup.policy=compact"]);
+    advance(&it, "job", 1);
+    advance(&it, "reader", 1);
+    let restore = Restore::of(&it);
+    eventually(|| restore.report(&[]), |plan| plan["refusals"].to_string().contains("job, reader"));
+    it.node.kill();
+    for (options, words) in [
+        (
+            &[][..],
+            "may be lost: job, reader. These topics do not get all their records back: totals.",
+        ),
+        (&["--read-only"], "may be lost: job, reader."),
+        (&["--accept-loss", "group-offsets,replicas"], "may be lost: job, reader."),
+        (&["--rewind", "job"], "may be lost: reader."),
+        (&["--rewind", "jbo", "--accept-loss", "results"], "no offsets of this group"),
+    ] {
+        let said = failure(restore.command(&[options, &["--execute"]].concat()));
+        assert!(said.contains(words), "{options:?}: {said}");
+    }
+    assert!(!restore.folder.has("data") && it.objects("restored").is_empty());
+    let all = restore.report(&["--rewind", "*"]);
+    assert_eq!([&all["rewound_groups"], &all["refusals"]], [&json!(["job", "reader"]), &json!([])]);
+
+    it.node = restore.execute(&["--rewind", "job", "--accept-loss", "results"]).1;
+    it.assert_reads_from(0, &["--group", "job", "--from", "end", "-n", "3"]);
+    it.assert_reads_from(1, &["--group", "reader", "--from", "end", "-n", "2"]);
+}
+
+/// Lets the share group `workers` finish the records of `t` before this offset.
+fn finish_before(it: &Tiered, offset: &str) {
+    let reset = ["groups", "reset-offsets", "workers", "--topic", "t", "--to", offset, "--execute"];
+    it.node.run(&reset);
+}
+
+#[test]
+fn a_share_group_continues_where_its_results_are_restored() {
+    let mut it = uploaded(4 * 1024);
+    create_tiered(&it, "output");
+    let work = |it: &Tiered, options: &[&str]| {
+        let taken = it.node.run(&[&["consume", "t", "--share-group", "workers"], options].concat());
+        let taken = String::from_utf8(taken).unwrap();
+        let mut offsets = Vec::from_iter(taken.lines().map(|line| line.parse::<i64>().unwrap()));
+        offsets.sort_unstable();
+        offsets
+    };
+    assert_eq!(work(&it, &["--from", "beginning", "--follow", "--max", "1"]), [0]);
+    finish_before(&it, "1");
+    // The marks that follow this commit also cover the share group.
+    (1..=2).for_each(|offset| advance(&it, "clock", offset));
+    it.node.produce(&["output"], b"never uploaded\n");
+    finish_before(&it, "3");
+    let restore = Restore::of(&it);
+    let repeats =
+        |plan: &Value| plan["moment"]["repeated"] == json!([{"group": "workers", "records": 2}]);
+    eventually(|| restore.report(&[]), repeats);
+    it.node.kill();
+
+    // A bucket of format 15 has no versions of share groups.
+    let mut versions = history(&it);
+    versions.retain(|path| path.to_str().unwrap().contains("-1073741824-"));
+    let contents = Vec::from_iter(versions.iter().map(|path| fs::read(path).unwrap()));
+    versions.iter().for_each(|path| fs::remove_file(path).unwrap());
+    let said = failure(restore.command(&["--execute"]));
+    assert!(said.contains("lacks the groups in 1 partition of __share_group_state"), "{said}");
+    versions.iter().zip(contents).for_each(|(path, bytes)| fs::write(path, bytes).unwrap());
+
+    let (result, node) = restore.execute(&[]);
+    assert_eq!(result["share_groups"], json!(["workers"]));
+    it.node = node;
+    assert_eq!(work(&it, &["--follow", "--max", "3"]), [1, 2, 3]);
+}
