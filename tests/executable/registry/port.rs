@@ -468,8 +468,15 @@ fn a_registration_that_is_denied_without_a_leader_stays_denied() {
     eventually(|| register("first", &root), |code| *code == 200);
     leader.broker.stop().unwrap();
 
-    // One request or another is waiting when the leader returns.
+    assert_eq!(register("secret", &sam), 50004);
+
+    let mut waiting = controller.connect();
+    waiting.send(&(head("POST /subjects/secret/versions", &sam, SCHEMA.len()) + SCHEMA)).unwrap();
+    // The request is decided on the last state after 250 ms, and then waits for the leader.
+    std::thread::sleep(Duration::from_millis(600));
     let _returned = launch(&leader.folder, &own);
+    let code = waiting.code().unwrap();
+    assert!(matches!(code, 40301 | 50004), "{code}");
     let code = eventually(|| register("secret", &sam), |code| *code < 50000);
     assert_eq!(code, 40301);
     assert_eq!(controller.connect().ask("GET /subjects/secret/versions", &root, ""), 40401);
