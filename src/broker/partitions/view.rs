@@ -8,6 +8,7 @@ use crate::config::{BrokerSettings, Endpoint};
 use crate::metadata::Image;
 use crate::peers::ServedVersions;
 use crate::record::SubjectIndex;
+use crate::tier::BrokerPlace;
 use crate::types::{Address, Instant, NodeId, Offset, ShardId};
 
 /// This broker's node id, endpoints and rack.
@@ -21,6 +22,9 @@ pub struct Identity {
     pub controller_endpoints: Vec<Endpoint>,
     /// The address at which this process reaches its own controller listener.
     pub own_controller: Option<Address>,
+    /// `None` in a node that is only a controller, and in the broker that a restore runs: its
+    /// directory belongs to the place of its first real start.
+    pub place: Option<BrokerPlace>,
 }
 
 /// Cluster state that is not part of the metadata image. The first shard reports it to all shards.

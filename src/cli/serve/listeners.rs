@@ -1,13 +1,17 @@
 //! Opens a broker's listeners and determines the addresses advertised to clients.
 
 use std::fmt;
+use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::time::UNIX_EPOCH;
 
 use super::start::Start;
 use super::{ServeError, machine};
 use crate::config::{Endpoint, Listener, SecurityProtocol};
 use crate::request::Identity;
 use crate::runtime::{Claim, Opening};
+use crate::tier::BrokerPlace;
 use crate::types::Address;
 
 /// The open listeners of a node.
@@ -53,12 +57,24 @@ pub(super) fn claim(start: &Start) -> Result<(Claim, OpenListeners), ServeError>
         rack: settings.rack.clone(),
         controller_endpoints: advertised(&for_controller),
         own_controller,
+        place: None,
     };
     let all = settings.listeners.iter().chain(controllers).zip(claim.bound());
     let mut warnings: Vec<String> =
         all.filter_map(|(it, bound)| hidden_loopback(&it.endpoint.host, bound)).collect();
     warnings.dedup();
     Ok((claim, OpenListeners { for_clients, for_controller, identity, warnings }))
+}
+
+/// The place of a broker whose data directory exists.
+pub(super) fn place(start: &Start, identity: &Identity) -> Result<Option<BrokerPlace>, ServeError> {
+    let failed = |error| ServeError::Request(format!("cannot examine {}: {error}", start.root));
+    let path = fs::canonicalize(&start.root).map_err(failed)?;
+    let directory = fs::metadata(&path).map_err(failed)?;
+    let born = directory.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    let (born, path) = (born.unwrap_or_default().as_nanos() as u64, path.as_os_str());
+    let place = |first| BrokerPlace::new(born, directory.ino(), path.as_encoded_bytes(), first);
+    Ok(identity.endpoints.first().map(place))
 }
 
 /// Returns a warning if a host name other than `localhost` resolves only to loopback addresses, so

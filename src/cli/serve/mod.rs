@@ -248,17 +248,21 @@ fn examine_machine(start: &Start, voice: Voice) -> (Vec<Shortfall>, bool) {
 /// retries as a standalone broker, which needs no controller listener. Earlier releases never
 /// opened that listener, and a setup that worked with them must still start.
 fn claim(start: &mut Start, voice: Voice) -> Result<(Claim, OpenListeners), ServeError> {
-    match listeners::claim(start) {
+    let (claim, mut open) = match listeners::claim(start) {
         Err(error) if start.fall_back_to_standalone() => {
             start.refuse_solitude(&[error.to_string()])?;
             let claimed = listeners::claim(start)?;
             voice.notice(&format!(
                 "this broker runs standalone, without its controller listener: {error}"
             ));
-            Ok(claimed)
+            claimed
         }
-        claimed => claimed,
+        claimed => claimed?,
+    };
+    if !matches!(voice, Voice::Port) {
+        open.identity.place = listeners::place(start, &open.identity)?;
     }
+    Ok((claim, open))
 }
 
 /// Starts the admin port and returns its address. A failure only causes a warning, since clients do

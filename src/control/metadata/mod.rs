@@ -23,7 +23,7 @@ mod topic_name;
 mod topic_table;
 
 pub use self::admission::add_listeners_advice;
-pub use self::bucket::{BUCKET_FULL, BUCKET_MATCHED, BUCKET_OWNER, BUCKET_SOURCE};
+pub use self::bucket::{BUCKET_FULL, BUCKET_MATCHED, BUCKET_OWNER, BUCKET_PLACE, BUCKET_SOURCE};
 pub use self::deleted_credentials::credential_key;
 pub use self::feature::{
     DEAD_LETTERS_LEVEL, DELIVERY_LEVEL, ELIGIBLE_LEADERS_VERSION, FEATURES, FORMAT_11_LEVEL,

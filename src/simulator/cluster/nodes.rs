@@ -15,6 +15,7 @@ use crate::partition::Partition;
 use crate::prng::Prng;
 use crate::security::AccessHistory;
 use crate::shard::{Effect, Exit, Input, Shard};
+use crate::tier::BrokerPlace;
 use crate::types::{Instant, Now, ShardId, Timestamp, TopicPartition};
 use crate::world::{CAPACITY, EPOCH_MILLIS};
 
@@ -159,6 +160,9 @@ impl ClusterWorld<'_> {
         let mut configs = shard_configs(shards, &mut self.prng, &node.settings);
         for config in &mut configs {
             config.identity = self.layout.identity(index, is_standalone);
+            let inode = u64::from(self.as_stranger.is_some());
+            let place = |first| BrokerPlace::new(0, inode, b"", first);
+            config.identity.place = config.identity.endpoints.first().map(place);
             config.balance = self.layout.balance;
             config.is_short_of_space = self.layout.has_tight_starts;
             config.store.checkpoint_interval *= 2 * CLUSTER_PACE as u32;

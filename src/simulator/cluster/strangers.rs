@@ -21,8 +21,6 @@ const STEP_NANOS: u64 = 2 * MILLISECOND;
 const RETRY_NANOS: u64 = 50 * MILLISECOND;
 /// Copied disks may know the stamp of the next renewal, but not of the one after it.
 const RENEWALS_UNTIL_BEHIND: u64 = 2;
-/// A copy that is not behind may take the prefix if the owner renews nothing for two periods.
-const TAKEOVER_NANOS: u64 = 200 * MILLISECOND;
 /// The other properties need the cluster's history, which a stranger's model lacks.
 const PROPERTIES: [&str; 4] = ["stranger", "rests", "serving", "recovery"];
 
@@ -97,15 +95,10 @@ impl<'a> ClusterWorld<'a> {
                 self.start_stranger(&mut stranger)
             }
             None => Some(RETRY_NANOS),
-            Some(started) => {
-                let silence = self.now + STEP_NANOS - self.bucket.renewed_at.max(started);
-                let stays =
-                    self.now < started + LIFE_NANOS && (is_behind || silence < TAKEOVER_NANOS);
-                stays.then(|| {
-                    self.lend_bucket(&mut stranger.world, STEP_NANOS);
-                    STEP_NANOS
-                })
-            }
+            Some(started) => (self.now < started + LIFE_NANOS).then(|| {
+                self.lend_bucket(&mut stranger.world, STEP_NANOS);
+                STEP_NANOS
+            }),
         };
         if let Some(nanos) = next {
             self.strangers.current = Some(stranger);
@@ -173,7 +166,6 @@ impl<'a> ClusterWorld<'a> {
         let Stranger { kind, world, started, .. } = stranger;
         // If the owner's time stands still, the stranger sees the bucket of a stopped cluster.
         let is_alone = match kind {
-            StrangerKind::FreshCopy => false,
             StrangerKind::EmptyOnUnowned => true,
             _ => self.strangers.prng.percent(50),
         };

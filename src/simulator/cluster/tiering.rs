@@ -41,7 +41,7 @@ pub(super) struct FaultyBucket {
     away_until: u64,
     /// How often this world has written the owner's object, and when it last did.
     pub(super) renewals: u64,
-    pub(super) renewed_at: u64,
+    renewed_at: u64,
     /// How often this world has read the owner's object of the prefix that is in use.
     pub(super) owner_reads: u64,
 }

@@ -37,8 +37,8 @@ pub use self::leader::{TierConflict, TierFacts, TierLeader, TierPermits, TierSte
 pub use self::manifest::{Manifest, RemoteSegment};
 pub use self::meta::{CHUNK_BYTES, SegmentMeta};
 pub use self::owner::{
-    BucketOwner, KeeperStep, OwnerDoubt, OwnerFacts, OwnerKeeper, OwnerStamp, OwnerStamps,
-    OwnerWatch, silence_of_stopped,
+    BrokerPlace, BucketOwner, KeeperStep, OwnerDoubt, OwnerFacts, OwnerKeeper, OwnerStamp,
+    OwnerStamps, OwnerWatch, silence_of_stopped,
 };
 pub use self::pages::{
     ManifestDone, ManifestOp, ManifestWork, Page, PageCache, PageLookup, PageName, PagedSegments,

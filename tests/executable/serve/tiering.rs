@@ -125,10 +125,15 @@ impl Tiered {
     /// Copies the data directory during a restart.
     pub(super) fn copy_disk(&mut self) -> Folder {
         self.node.stop();
+        let folder = self.copy_stopped_disk();
+        self.node.restart();
+        folder
+    }
+
+    pub(super) fn copy_stopped_disk(&self) -> Folder {
         let folder = Folder::temporary();
         let copied = Command::new("cp").arg("-a").arg(self.node.data()).arg(folder.path()).status();
         assert!(copied.unwrap().success());
-        self.node.restart();
         folder
     }
 

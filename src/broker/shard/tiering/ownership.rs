@@ -4,19 +4,21 @@ use super::{Recipient, TieringHost};
 use crate::config::{BucketLocation, TierMode, asks_for_tiering};
 use crate::controller::BucketSwap;
 use crate::metadata::{
-    BUCKET_FULL, BUCKET_MATCHED, BUCKET_OWNER, FORMAT_11_LEVEL, Image, MILLSTREAM_REPLICATION,
-    NO_LEADER,
+    BUCKET_FULL, BUCKET_MATCHED, BUCKET_OWNER, BUCKET_PLACE, FORMAT_11_LEVEL, Image,
+    MILLSTREAM_REPLICATION, NO_LEADER,
 };
 use crate::record::crc32c;
 use crate::tier::{
-    BucketError, BucketResult, KeeperStep, OwnerDoubt, OwnerFacts, OwnerKeeper, OwnerStamps,
-    OwnerWatch,
+    BrokerPlace, BucketError, BucketResult, KeeperStep, OwnerDoubt, OwnerFacts, OwnerKeeper,
+    OwnerStamps, OwnerWatch,
 };
 use crate::trace::Event;
 use crate::types::{Instant, NodeId, ShardId, Uuid};
 
 /// The count in [`BUCKET_MATCHED`] after a broker's last shard.
 const ALL_SHARDS: &str = "all";
+/// The value of [`BUCKET_FULL`] by which a broker at an unknown place asks the others not to rest.
+const AWAITS_RENEWAL: &str = "waiting";
 const UNRENEWED: &str = "uploads wait, because the cluster has not renewed its ownership of the \
     bucket since this broker started: check that the bucket takes writes, and that the active \
     controller runs this release";
@@ -27,11 +29,12 @@ pub(super) struct Ownership {
     watch: Option<OwnerWatch>,
     /// Only the first shard has one.
     keeper: Option<OwnerKeeper>,
-    /// These four repeat the image: see [`OwnerFacts`].
+    /// These five repeat the image: see [`OwnerFacts`].
     stamps: Option<OwnerStamps>,
     has_earlier_brokers: bool,
     logs_match: bool,
     has_full_broker: bool,
+    is_elsewhere: bool,
     /// Set while leaders may have skipped work for lack of a permission.
     has_held_leaders: bool,
     /// The doubt that needs an operator, with its remedy.
@@ -88,8 +91,23 @@ fn place_of(location: &BucketLocation) -> String {
     format!("{:08x} ", crc32c(place.as_bytes()))
 }
 
-fn is_full(image: &Image, broker: NodeId) -> bool {
-    image.bucket_setting(&format!("{BUCKET_FULL}{broker}")) == Some("true")
+fn fullness(image: &Image, broker: NodeId) -> &str {
+    image.bucket_setting(&format!("{BUCKET_FULL}{broker}")).unwrap_or("false")
+}
+
+/// Whether a running broker has a full disk, and none asks for a renewal.
+fn has_full_broker(image: &Image) -> bool {
+    let running = || image.brokers.values().filter(|broker| !broker.is_fenced);
+    let has = |value| running().any(|broker| fullness(image, broker.id) == value);
+    has("true") && !has(AWAITS_RENEWAL)
+}
+
+/// See [`OwnerFacts::is_elsewhere`].
+fn is_elsewhere(image: &Image, node: NodeId, place: Option<BrokerPlace>) -> bool {
+    let stored = image.bucket_setting(&format!("{BUCKET_PLACE}{node}"));
+    let places = place.zip(stored.and_then(BrokerPlace::parse));
+    image.bucket_settings(BUCKET_PLACE).next().is_some()
+        && !places.is_some_and(|(place, stored)| place.continues(stored))
 }
 
 fn logs_match(image: &Image, location: &BucketLocation) -> bool {
@@ -123,6 +141,7 @@ impl TieringHost<'_> {
                 .unwrap_or_default(),
             rests: self.tiering.ownership.has_full_broker
                 && self.tiering.ownership.watch.as_ref().is_some_and(OwnerWatch::is_renewed),
+            is_elsewhere: self.tiering.ownership.is_elsewhere,
         }
     }
 
@@ -161,8 +180,9 @@ impl TieringHost<'_> {
         own.logs_match = own.stamps.is_some()
             && !own.has_claimed()
             && logs_match(image, &self.settings.location);
-        own.has_full_broker = own.keeper.is_some()
-            && image.brokers.values().any(|it| !it.is_fenced && is_full(image, it.id));
+        own.has_full_broker = own.keeper.is_some() && has_full_broker(image);
+        own.is_elsewhere = own.has_claimed()
+            && is_elsewhere(image, self.view.identity.node, self.view.identity.place);
         let is_tiered = |id: &Uuid| topics.by_id(*id).is_some_and(|it| it.tiering != TierMode::Off);
         if own.watch.is_none() && (own.stamps.is_some() || changed.iter().any(is_tiered)) {
             own.keeper = (self.view.shard == ShardId::FIRST)
@@ -193,7 +213,8 @@ impl TieringHost<'_> {
         let watch = own.watch.as_mut().expect("it has asked");
         watch.completed(result, &facts);
         let founding = own.keeper.as_ref().filter(|_| !watch.is_owner(&facts));
-        let doubt = watch.doubt().or(founding.and_then(OwnerKeeper::doubt));
+        let stranded = watch.is_stranded(&facts).then_some(&OwnerDoubt::Elsewhere);
+        let doubt = watch.doubt().or(founding.and_then(OwnerKeeper::doubt)).or(stranded);
         let doubt = doubt.zip(own.stamps).map(|(it, own)| it.describe(facts.keys, own.current));
         own.obstacle = doubt.or_else(|| watch.lacks_renewal().then(|| UNRENEWED.to_owned()));
         own.obstacle.iter().for_each(|it| self.effects.log(Event::BucketProblem(it.clone())));
@@ -211,19 +232,47 @@ impl TieringHost<'_> {
         let keeper = self.tiering.ownership.keeper.as_mut().expect("it has asked");
         let is_known = |id| image.topic(id).is_some() || image.removed.contains(&id);
         let step = keeper.completed(result, &facts, is_known);
+        let proposes = matches!(step, Some(KeeperStep::Propose(_)));
         self.take_keeper_step(step);
-        let (node, has_no_room) =
-            (self.view.identity.node, self.service.store().has_full_directory());
-        if has_no_room != is_full(&self.view.image, node) {
-            self.swap(format!("{BUCKET_FULL}{node}"), has_no_room.to_string());
+        // A renewal since the start shows that a broker at a known place is in this cluster.
+        if self.is_owner() && !proposes && facts.stamps.is_some() {
+            self.report_place();
         }
+        self.report_fullness();
         self.run_ownership();
+    }
+
+    fn report_place(&mut self) {
+        let Some(place) = self.view.identity.place.map(|place| place.to_string()) else { return };
+        let name = format!("{BUCKET_PLACE}{}", self.view.identity.node);
+        if self.view.image.bucket_setting(&name) != Some(&place) {
+            self.swap(name, place);
+        }
+    }
+
+    fn report_fullness(&mut self) {
+        let (own, node) = (&self.tiering.ownership, self.view.identity.node);
+        let stored = fullness(&self.view.image, node);
+        let awaits_renewal = own.is_elsewhere
+            && !own.watch.as_ref().is_some_and(OwnerWatch::is_renewed)
+            && (own.has_full_broker || stored == AWAITS_RENEWAL);
+        let value = match awaits_renewal {
+            true => AWAITS_RENEWAL.to_owned(),
+            false => self.service.store().has_full_directory().to_string(),
+        };
+        if value != stored {
+            self.swap(format!("{BUCKET_FULL}{node}"), value);
+        }
     }
 
     fn take_keeper_step(&mut self, step: Option<KeeperStep>) {
         match step {
             Some(KeeperStep::Ask(op)) => self.ask_bucket(Recipient::OwnerKeeper, op),
-            Some(KeeperStep::Propose(next)) => self.swap(BUCKET_OWNER.to_owned(), next.to_string()),
+            Some(KeeperStep::Propose(next)) => {
+                // The place goes first, so that a copy with the new stamps has it too.
+                self.report_place();
+                self.swap(BUCKET_OWNER.to_owned(), next.to_string());
+            }
             None => {}
         }
     }
@@ -247,7 +296,7 @@ impl TieringHost<'_> {
         }
     }
 
-    fn swap(&mut self, name: String, value: String) {
+    pub(super) fn swap(&mut self, name: String, value: String) {
         let expected = self.view.image.bucket_setting(&name).map(str::to_owned);
         if self.view.is_running() {
             self.tiering.ownership.swaps.push(BucketSwap { name, expected, value });

@@ -13,6 +13,8 @@ pub enum OwnerDoubt {
     Replaced,
     /// A copy of this cluster has renewed the stamp.
     Behind,
+    /// The stamp is this cluster's, but no broker at one of the owner's places renews it.
+    Elsewhere,
     /// The bucket has an earlier stamp of this incarnation.
     OlderBucket,
     Missing,
@@ -40,6 +42,10 @@ impl OwnerDoubt {
             }
             Self::Behind => "the bucket is newer than this cluster's metadata: the disks are from \
                 a backup, or a copy of this cluster uses the same remote.log.storage.url"
+                .to_owned(),
+            Self::Elsewhere => "this broker has another data directory or advertised address than \
+                the owner of the bucket had, and no broker of the owner vouches for it: it is a \
+                copy, or it has moved"
                 .to_owned(),
             Self::OlderBucket => "the bucket is older than this cluster's metadata: \
                 remote.log.storage.url names an outdated copy of it"

@@ -1,7 +1,8 @@
 //! Renews the stamp: first in the metadata, then in the bucket, each time only if it is unchanged.
 //!
 //! Each broker has a keeper. The one that wrote the last stamp goes on, and another takes over after
-//! two periods without a renewal. A copy of a running cluster falls behind during that wait.
+//! two periods without a renewal. A copy of a running cluster falls behind during that wait. A
+//! broker at an unknown place takes over only after an operator's claim.
 
 use super::founding::{Founding, FoundingStep};
 use super::{BucketOwner, OwnerDoubt, OwnerFacts, OwnerStamp, OwnerStamps};
@@ -140,9 +141,15 @@ impl OwnerKeeper {
             own => Some(own).filter(|it| it.current == stamp || it.previous == Some(stamp))?,
         };
         let is_keeper = self.written == Some(stamp) || self.proposed == Some(own.current);
-        if !is_keeper && asked_at < free_at && !planted(Bug::TakeLivePrefix) {
-            self.due = self.due.min(free_at);
-            return None;
+        if !is_keeper && !planted(Bug::TakeLivePrefix) {
+            let is_claimed = facts.stamps != Some(own);
+            if facts.is_elsewhere && !is_claimed {
+                return None;
+            }
+            if asked_at < free_at {
+                self.due = self.due.min(free_at);
+                return None;
+            }
         }
         self.is_taking_over |= !is_keeper || own.previous.is_none();
         if stamp != own.current {

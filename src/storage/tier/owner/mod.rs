@@ -1,11 +1,13 @@
 //! Decides which of several clusters with one id may change a prefix: `docs/bucket-ownership.md`.
 //!
 //! The metadata and the object `owner` hold the same stamp, which a running cluster renews every few
-//! seconds. A copy or a backup of its disks therefore has an outdated stamp.
+//! seconds. A copy or a backup of its disks therefore has an outdated stamp. A copy of a stopped
+//! cluster has the newest one, so the metadata also names the places of the brokers that may renew it.
 
 mod doubt;
 mod founding;
 mod keeper;
+mod place;
 #[cfg(test)]
 mod tests;
 mod watch;
@@ -15,6 +17,7 @@ use core::time::Duration;
 
 pub use self::doubt::OwnerDoubt;
 pub use self::keeper::{KeeperStep, OwnerKeeper};
+pub use self::place::BrokerPlace;
 pub use self::watch::OwnerWatch;
 use super::ClusterKeys;
 use super::envelope::{self, DAMAGED};
@@ -165,6 +168,9 @@ pub struct OwnerFacts {
     /// Set while a broker has a full disk, unless this broker needs a renewal. Renewals would use up
     /// the room that is reserved for the records of deletions.
     pub rests: bool,
+    /// Set if the metadata has places of the owner's brokers, and this broker runs at none of them.
+    /// It is new in its cluster, or part of a copy.
+    pub is_elsewhere: bool,
 }
 
 impl OwnerFacts {

@@ -67,6 +67,7 @@ impl World {
             logs_match: true,
             lag_max: Duration::ZERO,
             rests: false,
+            is_elsewhere: false,
         };
         let keeper = OwnerKeeper::new(Prng::new(self.starts), facts.now.instant);
         TestCluster { facts, watch: OwnerWatch::new(&facts), keeper, has_ever_changed: false }
@@ -264,5 +265,43 @@ fn a_cluster_with_earlier_nodes_changes_only_a_prefix_without_an_owner() {
         mixed.facts.is_upgrading = true;
         world.run(600, &mut [&mut mixed]);
         assert_eq!((mixed.has_ever_changed, world.objects), (before.is_empty(), before));
+    }
+}
+
+#[test]
+fn a_copy_of_a_stopped_owner_needs_a_claim() {
+    for seconds in 10..30 {
+        let (mut world, stopped) = World::with_owner(seconds);
+        let (before, mut copy) = (world.objects.clone(), world.start(stopped.facts.stamps));
+        copy.facts.is_elsewhere = true;
+        world.run(600, &mut [&mut copy]);
+        assert!(copy.watch.is_stranded(&copy.facts) && !copy.has_ever_changed);
+        assert_eq!(world.objects, before);
+        let claim = BucketOwner::released(copy.facts.stamps.unwrap().current.claimed());
+        world.objects.insert(KEYS.owner(), claim.encode());
+        world.run(20, &mut [&mut copy]);
+        assert!(copy.may_change(), "after {seconds} s");
+    }
+}
+
+#[test]
+fn a_place_is_a_directory_at_an_address() {
+    let place = |born, inode, path: &str, host: &str, port| {
+        let endpoint = crate::config::Endpoint { name: String::new(), host: host.to_owned(), port };
+        BrokerPlace::new(born, inode, path.as_bytes(), &endpoint)
+    };
+    let earlier = BrokerPlace::parse(&place(5, 7, "/data", "a", 9092).to_string()).unwrap();
+    for (now, continues, case) in [
+        (place(5, 7, "/data", "a", 9092), true, "a restart"),
+        (place(5, 7, "/data", "a", 9093), true, "a new port"),
+        (place(5, 7, "/renamed", "a", 9092), true, "a new path"),
+        (place(5, 8, "/data", "a", 9092), true, "inodes that are numbered anew"),
+        (place(0, 7, "/data", "a", 9092), true, "no birth time"),
+        (place(6, 7, "/data", "a", 9092), false, "a copy that got a free inode"),
+        (place(0, 8, "/data", "a", 9092), false, "a copy without a birth time"),
+        (place(5, 7, "/data", "b", 9092), false, "a cloned machine"),
+        (place(5, 7, "/snapshot", "a", 9093), false, "a mounted snapshot"),
+    ] {
+        assert_eq!(now.continues(earlier), continues, "{case}");
     }
 }

@@ -127,11 +127,17 @@ impl OwnerWatch {
 
     /// Whether the bucket has this cluster's stamp, but for long no renewal has followed the start.
     pub fn lacks_renewal(&self) -> bool {
-        !self.is_renewed()
-            && self
-                .own_at
-                .zip(self.first_own_at)
-                .is_some_and(|(last, first)| last.since(first) >= RENEWAL_WAIT)
+        self.has_awaited_renewal(RENEWAL_WAIT)
+    }
+
+    /// Whether this broker is at an unknown place, and any other broker has had the time to renew.
+    pub fn is_stranded(&self, facts: &OwnerFacts) -> bool {
+        facts.is_elsewhere && self.has_awaited_renewal(4 * facts.period() + facts.lag_max)
+    }
+
+    fn has_awaited_renewal(&self, wait: Duration) -> bool {
+        let sightings = self.own_at.zip(self.first_own_at);
+        !self.is_renewed() && sightings.is_some_and(|(last, first)| last.since(first) >= wait)
     }
 
     fn permitted_at(&self, facts: &OwnerFacts) -> Option<Instant> {

@@ -67,6 +67,28 @@ fn a_copy_of_a_running_cluster_changes_nothing_and_cannot_claim() {
 }
 
 #[test]
+fn a_copy_of_a_stopped_broker_changes_nothing_until_it_is_claimed() {
+    let mut it = uploaded(2048);
+    it.node.stop();
+    let (before, copy) = (all_objects(&it), start_in(it.copy_stopped_disk(), &root(&it)));
+    copy.run(&["topics", "delete", "t", "--yes"]);
+    eventually(|| copy.last_words(), |log| log.contains("it is a copy, or it has moved"));
+    assert!(all_objects(&it) == before);
+    drop(copy);
+    it.node.restart();
+    upload_one(&mut it);
+    it.assert_reads_from(0, &[]);
+
+    it.node.stop();
+    it.node = start_in(it.copy_stopped_disk(), &root(&it));
+    claim(&it);
+    upload_one(&mut it);
+    it.node.restart();
+    upload_one(&mut it);
+    it.assert_reads_from(0, &[]);
+}
+
+#[test]
 fn an_old_disk_with_all_records_deletes_nothing_until_it_is_claimed() {
     let mut it = uploaded(2048);
     let disk = it.copy_disk();
