@@ -18,8 +18,6 @@ pub(super) struct SimBucket {
     pub(super) objects: RefCell<BTreeMap<String, (Vec<u8>, ObjectVersion)>>,
     /// The highest end that each manifest ever had, by its key.
     pub(super) highest_ends: RefCell<BTreeMap<String, Offset>>,
-    /// Every key that was ever written.
-    pub(super) written: RefCell<BTreeSet<String>>,
     /// The segments that were unnamed when a leader set them aside. An earlier leader's deletion of
     /// them may still arrive.
     pub(super) found_unnamed: RefCell<BTreeSet<SegmentName>>,
@@ -115,7 +113,6 @@ impl ObjectStore for SimBucket {
         self.writes.set(self.writes.get() + 1);
         let version = ObjectVersion(self.writes.get().to_string());
         self.objects.borrow_mut().insert(key.to_owned(), (bytes, version.clone()));
-        self.written.borrow_mut().insert(key.to_owned());
         if let Some(manifest) = key.ends_with(MANIFEST).then(|| self.root(key)).flatten() {
             let named = before.unwrap_or_default().names();
             let aside = manifest.set_aside.iter().map(|it| it.name);

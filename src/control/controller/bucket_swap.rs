@@ -1,7 +1,8 @@
 //! Changes the cluster's state about its bucket, for a broker that knows the present state.
 
 use crate::metadata::{
-    BUCKET_FULL, BUCKET_MATCHED, BUCKET_OWNER, BUCKET_PLACE, Image, MetadataRecord,
+    BUCKET_DELETED, BUCKET_FULL, BUCKET_MATCHED, BUCKET_NEW, BUCKET_OWNER, BUCKET_PLACE, Image,
+    MetadataRecord,
 };
 use crate::types::NodeId;
 
@@ -12,17 +13,24 @@ pub struct BucketSwap {
     pub name: String,
     /// Nothing changes unless the setting has this value.
     pub expected: Option<String>,
+    /// An empty value removes the setting.
     pub value: String,
 }
 
 impl BucketSwap {
     pub(super) fn decide(&self, image: &Image, sender: NodeId) -> Option<MetadataRecord> {
-        let is_valid = self.value.len() <= VALUE_BYTES_MAX
-            && (self.name == BUCKET_OWNER
-                || [BUCKET_MATCHED, BUCKET_FULL, BUCKET_PLACE]
-                    .iter()
-                    .any(|it| self.name == format!("{it}{sender}")));
-        (is_valid && image.bucket_setting(&self.name) == self.expected.as_deref())
-            .then(|| MetadataRecord::bucket_setting(&self.name, self.value.clone()))
+        let Self { name, expected, value } = self;
+        let is_of_sender = |prefix: &&str| *name == format!("{prefix}{sender}");
+        // Only the controller creates the settings about topics.
+        let is_of_topic = |prefix: &&str| name.starts_with(prefix) && expected.is_some();
+        let is_valid = value.len() <= VALUE_BYTES_MAX
+            && ((name == BUCKET_OWNER && !value.is_empty())
+                || [BUCKET_MATCHED, BUCKET_FULL, BUCKET_PLACE].iter().any(is_of_sender)
+                || [BUCKET_DELETED, BUCKET_NEW].iter().any(is_of_topic));
+        let record = || match value.is_empty() {
+            true => MetadataRecord::bucket_setting_removal(name),
+            false => MetadataRecord::bucket_setting(name, value.clone()),
+        };
+        (is_valid && image.bucket_setting(name) == expected.as_deref()).then(record)
     }
 }

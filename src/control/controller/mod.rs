@@ -8,6 +8,7 @@ mod active;
 mod alter_quotas;
 mod alter_settings;
 mod bucket_swap;
+mod bucket_verdicts;
 mod create_partitions;
 mod create_topics;
 mod delete_topics;
@@ -239,6 +240,12 @@ impl Batch {
 }
 
 pub fn decide(image: &Image, policy: &Policy<'_>, prng: &mut Prng, command: &Command) -> Decision {
+    let mut decision = dispatch(image, policy, prng, command);
+    bucket_verdicts::prepend(image, &mut decision.records);
+    decision
+}
+
+fn dispatch(image: &Image, policy: &Policy<'_>, prng: &mut Prng, command: &Command) -> Decision {
     match command {
         Command::CreateTopics { topics, validate_only, allowance } => {
             create_topics::decide(image, policy, prng, topics, *validate_only, *allowance)

@@ -1,8 +1,10 @@
 //! The cluster's state about its bucket. It is stored as settings of a resource that no client can
 //! name, which Kafka and earlier releases carry along unread.
 
+use core::fmt;
+
 use super::{Image, MetadataRecord, resource_type};
-use crate::types::Uuid;
+use crate::types::{Timestamp, TopicPartition, Uuid};
 
 /// The stamps by which the cluster proves that it owns the prefix.
 pub const BUCKET_OWNER: &str = "millstream.bucket.owner";
@@ -13,10 +15,65 @@ pub const BUCKET_MATCHED: &str = "millstream.bucket.matched.";
 pub const BUCKET_FULL: &str = "millstream.bucket.full.";
 /// Followed by a broker's id: where it last ran as a part of the prefix's owner.
 pub const BUCKET_PLACE: &str = "millstream.bucket.place.";
+/// Followed by the id of a deleted topic whose folder may still exist: its [`BucketDeletion`].
+pub const BUCKET_DELETED: &str = "millstream.bucket.deleted.";
+/// Followed by `TOPIC_ID:PARTITION`. Set from the moment at which an existing topic becomes tiered
+/// until the partition's first upload. Meanwhile no uploaded record leaves a disk, so the partition is
+/// tiered from the start of its local log.
+pub const BUCKET_NEW: &str = "millstream.bucket.new.";
 /// Set in a read-only copy, to the folder of the cluster whose records it reads.
 pub const BUCKET_SOURCE: &str = "millstream.bucket.source";
 
+/// The state of a deleted topic's objects.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum BucketDeletion {
+    /// No broker has begun their wait yet.
+    Undated,
+    WaitingSince(Timestamp),
+    /// They have records that the deleting cluster never had, so only an operator removes them.
+    Kept,
+}
+
+impl BucketDeletion {
+    fn parse(text: &str) -> Self {
+        match text.parse() {
+            Ok(millis) => Self::WaitingSince(Timestamp::new(millis)),
+            Err(_) if text == "undated" => Self::Undated,
+            Err(_) => Self::Kept,
+        }
+    }
+}
+
+impl fmt::Display for BucketDeletion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Undated => f.write_str("undated"),
+            Self::WaitingSince(time) => write!(f, "{}", time.get()),
+            Self::Kept => f.write_str("kept"),
+        }
+    }
+}
+
+/// See [`BUCKET_NEW`].
+pub fn newly_tiered_name(id: TopicPartition) -> String {
+    format!("{BUCKET_NEW}{}:{}", id.topic, id.partition)
+}
+
 impl Image {
+    pub fn bucket_deletion(&self, topic: Uuid) -> Option<BucketDeletion> {
+        self.bucket_setting(&format!("{BUCKET_DELETED}{topic}")).map(BucketDeletion::parse)
+    }
+
+    pub fn bucket_deletions(&self) -> impl Iterator<Item = (Uuid, BucketDeletion)> {
+        let all = self.bucket_settings(BUCKET_DELETED);
+        all.filter_map(|(topic, state)| Some((topic.parse().ok()?, BucketDeletion::parse(state))))
+    }
+
+    /// See [`BUCKET_NEW`].
+    pub fn is_newly_tiered(&self, id: TopicPartition) -> bool {
+        self.bucket_setting(&newly_tiered_name(id)).is_some()
+    }
+
     pub fn bucket_setting(&self, name: &str) -> Option<&str> {
         self.settings(resource_type::BUCKET, "")?.get(name).map(String::as_str)
     }
@@ -40,5 +97,9 @@ impl Image {
 impl MetadataRecord {
     pub fn bucket_setting(name: &str, value: String) -> Self {
         Self::setting(resource_type::BUCKET, "", name, Some(&value))
+    }
+
+    pub fn bucket_setting_removal(name: &str) -> Self {
+        Self::setting(resource_type::BUCKET, "", name, None)
     }
 }

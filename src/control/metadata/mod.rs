@@ -23,7 +23,10 @@ mod topic_name;
 mod topic_table;
 
 pub use self::admission::add_listeners_advice;
-pub use self::bucket::{BUCKET_FULL, BUCKET_MATCHED, BUCKET_OWNER, BUCKET_PLACE, BUCKET_SOURCE};
+pub use self::bucket::{
+    BUCKET_DELETED, BUCKET_FULL, BUCKET_MATCHED, BUCKET_NEW, BUCKET_OWNER, BUCKET_PLACE,
+    BUCKET_SOURCE, BucketDeletion, newly_tiered_name,
+};
 pub use self::deleted_credentials::credential_key;
 pub use self::feature::{
     DEAD_LETTERS_LEVEL, DELIVERY_LEVEL, ELIGIBLE_LEADERS_VERSION, FEATURES, FORMAT_11_LEVEL,

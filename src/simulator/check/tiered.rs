@@ -55,23 +55,14 @@ pub(crate) fn check_named(bucket: &SimBucket, image: &Image) -> Result<(), Strin
     missing.map_or(Ok(()), |key| Err(format!("a manifest names {key}, which does not exist")))
 }
 
-/// A deleted topic may stay only if all its brokers ended before the bucket took their notes.
 pub(crate) fn check_end(bucket: &SimBucket, image: &Image) -> Result<(), String> {
     let named: BTreeSet<_> =
         partitions_in(image).flat_map(|(id, _)| named_keys(bucket, image, id)).collect();
-    let is_forgotten = |key: &str| {
-        let topic = key.split('/').nth(1).and_then(|topic| topic.parse().ok());
-        topic.is_some_and(|topic| {
-            let note = format!("{}{topic}", keys(image).deleted());
-            image.topic(topic).is_none() && !bucket.written.borrow().contains(&note)
-        })
-    };
     let objects = bucket.objects.borrow();
     let is_backup = |key: &str| {
         matches!(key.split('/').nth(1), Some("cluster" | "offsets" | "heartbeat" | "owner"))
     };
-    let left =
-        objects.keys().find(|it| !named.contains(*it) && !is_forgotten(it) && !is_backup(it));
+    let left = objects.keys().find(|it| !named.contains(*it) && !is_backup(it));
     left.map_or(Ok(()), |key| Err(format!("{key} is left behind")))
 }
 

@@ -30,8 +30,8 @@ pub struct ReplicaTier {
     /// The start of the leader's local log, on a follower whose log ends before it, or at it with
     /// unconfirmed records. The follower cannot go on without the bucket's answer.
     pub gap_end: Option<Offset>,
-    /// The log start offset when tiering was turned on, if that happened in this run; otherwise 0.
-    /// The bucket is not expected to have earlier records.
+    /// The log start offset when tiering was turned on, if that happened in this run or the metadata
+    /// calls the partition newly tiered; otherwise 0. The bucket is not expected to have earlier records.
     pub untiered_start: Offset,
     /// On the leader of a copy: the source's log start offset, which the manifest has to follow.
     pub source_start: Offset,

@@ -44,7 +44,7 @@ pub use self::pages::{
     ManifestDone, ManifestOp, ManifestWork, Page, PageCache, PageLookup, PageName, PagedSegments,
     SegmentSeek,
 };
-pub use self::purge::TopicPurge;
+pub use self::purge::{DeletedFolder, PurgeFacts, TopicPurge};
 pub use self::reader::{ReaderOutput, RemoteRead, RemoteReader};
 pub use self::schemas::{
     SCHEMA_IDS_AFTER, SCHEMA_INDEX, SchemaBackupStep, SchemaBackupWriter, SchemaIndex,

@@ -186,6 +186,42 @@ fn only_changed_metadata_is_backed_up_and_the_newest_32_backups_stay() {
     assert_eq!(objects.into_values().flatten().collect::<Vec<_>>(), Vec::from_iter(8..40));
 }
 
+fn purge_facts(deleted: &BTreeMap<Uuid, DeletedFolder>) -> PurgeFacts<'_> {
+    PurgeFacts { now: Instant::new(0), next_producer_id: ProducerId::new(0), deleted }
+}
+
+#[test]
+fn a_deleted_folder_waits_and_is_forgotten_although_its_directories_stay() {
+    let (keys, topic) = (ClusterKeys(Uuid::ZERO), Uuid::from_halves(7, 7));
+    let [directory, segment] = ["0/", "0/a.log"].map(|name| keys.topic(topic) + name);
+    let mut objects = BTreeSet::from([directory.clone(), segment.clone()]);
+    let mut purge = TopicPurge::new(keys, BTreeSet::new(), Instant::new(0));
+    purge.topic_deleted(topic, Instant::new(0));
+    let mut run = |state: Option<DeletedFolder>| {
+        let deleted = BTreeMap::from_iter(state.map(|state| (topic, state)));
+        for _ in 0..100 {
+            let mut names = BTreeSet::new();
+            match purge.next(Instant::new(0), Duration::ZERO, true).unwrap() {
+                BucketOp::List { folder } => {
+                    let below = objects.iter().filter_map(|key| key.strip_prefix(&folder));
+                    let first = below.filter_map(|key| key.split_inclusive('/').next());
+                    names.extend(first.map(str::to_owned));
+                }
+                BucketOp::Put { key, .. } => _ = objects.insert(key),
+                BucketOp::Delete { keys } => objects.retain(|key| !keys.contains(key)),
+                _ => {}
+            }
+            let done = BucketDone::Names(Vec::from_iter(names));
+            purge.completed(Ok(done), &purge_facts(&deleted), |_| false).unwrap();
+        }
+        (objects.clone(), purge.take_gone().contains(&topic))
+    };
+    let note = format!("{}{topic}", keys.deleted());
+    assert_eq!(run(Some(DeletedFolder::Waiting)), ([directory.clone(), segment].into(), false));
+    assert_eq!(run(Some(DeletedFolder::Due)), ([directory.clone(), note].into(), true));
+    assert_eq!(run(None), ([directory].into(), false));
+}
+
 #[test]
 fn a_folder_that_cannot_be_emptied_holds_up_no_other() {
     let (keys, now) = (ClusterKeys(Uuid::ZERO), Instant::new(0));
@@ -201,7 +237,7 @@ fn a_folder_that_cannot_be_emptied_holds_up_no_other() {
         };
         assert_eq!(
             result.is_ok(),
-            purge.completed(result, now, ProducerId::new(0), |_| false).is_ok()
+            purge.completed(result, &purge_facts(&BTreeMap::new()), |_| false).is_ok()
         );
         listed.push(folder);
     }
@@ -216,7 +252,7 @@ fn the_note_of_a_topic_that_exists_deletes_nothing() {
         let op = purge.next(now, Duration::ZERO, true);
         assert!(matches!(op, Some(BucketOp::List { folder }) if folder == keys.deleted()));
         let notes = BucketDone::Names(vec![Uuid::from_halves(7, 7).to_string()]);
-        purge.completed(Ok(notes), now, ProducerId::new(0), |_| true).unwrap();
+        purge.completed(Ok(notes), &purge_facts(&BTreeMap::new()), |_| true).unwrap();
     }
 }
 

@@ -59,6 +59,7 @@ const OWN: &[&str] = &[
     "remote.log.storage.region",
     "remote.log.storage.secret.access.key",
     "remote.log.storage.url",
+    "remote.log.topic.delete.delay.ms",
     "remote.log.upload.interval.max.ms",
     "replica.balancing",
     "replica.balancing.base.bytes",

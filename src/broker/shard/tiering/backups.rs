@@ -6,7 +6,8 @@ use crate::config::{WITHHELD_SECRET, asks_for_tiering, broker_setting, is_mirror
 use crate::coordinator::group::Groups;
 use crate::io::{DiskQueue, DiskResult};
 use crate::metadata::{
-    FEATURES, Image, JournalEntry, LogIndex, MetadataRecord, SCHEMAS_TOPIC, Topic, resource_type,
+    BUCKET_DELETED, FEATURES, Image, JournalEntry, LogIndex, MetadataRecord, SCHEMAS_TOPIC, Topic,
+    resource_type,
 };
 use crate::partition::Partition;
 use crate::partitions::{Answer, Ask, Topics};
@@ -60,7 +61,8 @@ impl TieringHost<'_> {
             return BackupRound::default();
         }
         let has_heartbeat = self.acts_for_cluster();
-        self.tiering.has_backups |= image.topics().any(|topic| asks_for_tiering(&topic.settings));
+        self.tiering.has_backups |= self.tiering.ownership.has_claimed()
+            || image.topics().any(|topic| asks_for_tiering(&topic.settings));
         // Neither an empty cluster with a lost one's id nor an old disk may bury newer backups.
         let trust = &self.tiering.trust;
         if !self.tiering.has_backups || trust.is_starting() || trust.is_behind() {
@@ -188,6 +190,13 @@ impl TieringHost<'_> {
     }
 }
 
+/// Whether the cluster has a topic, or remembers its deletion.
+pub(super) fn has_or_had(image: &Image, topic: Uuid) -> bool {
+    image.topic(topic).is_some()
+        || image.removed.contains(&topic)
+        || image.bucket_deletion(topic).is_some()
+}
+
 /// The tiered topics of a backup that `image` neither has nor has deleted; `None` if the backup is
 /// damaged.
 fn unknown_topics(backup: &[u8], image: &Image) -> Option<Vec<Uuid>> {
@@ -198,7 +207,7 @@ fn unknown_topics(backup: &[u8], image: &Image) -> Option<Vec<Uuid>> {
         return Some(Vec::new());
     }
     let tiered = earlier.topics().filter(|it| asks_for_tiering(&it.settings)).map(|it| it.id);
-    Some(tiered.filter(|id| image.topic(*id).is_none() && !image.removed.contains(id)).collect())
+    Some(tiered.filter(|id| !has_or_had(image, *id)).collect())
 }
 
 pub(super) fn offsets_of(groups: &Groups) -> impl Iterator<Item = BackedUpOffsets> {
@@ -265,6 +274,10 @@ fn is_backed_up(record: &MetadataRecord) -> bool {
         MetadataRecord::Setting {
             resource_type: resource_type::BROKER, resource, name, ..
         } => resource.is_empty() && broker_setting(name).is_some_and(|it| !it.is_sensitive()),
+        // The restored cluster has to remove the folders that still wait.
+        MetadataRecord::Setting { resource_type: resource_type::BUCKET, name, .. } => {
+            name.starts_with(BUCKET_DELETED)
+        }
         MetadataRecord::Setting { resource_type: kind, .. } => {
             [resource_type::TOPIC, resource_type::GROUP, resource_type::CLIENT_METRICS]
                 .contains(kind)

@@ -5,6 +5,7 @@ use core::time::Duration;
 use super::{Recipient, TieringHost};
 use crate::config::TierMode;
 use crate::log::RetentionLimits;
+use crate::metadata::newly_tiered_name;
 use crate::partition::{Durability, Marker, TierExtent};
 use crate::partitions::{Answer, Ask};
 use crate::tier::{
@@ -73,7 +74,18 @@ impl TieringHost<'_> {
         self.run_leader(id);
     }
 
+    /// Whether the metadata says that the partition is tiered from the start of its local log.
+    fn recall_untiered_start(&mut self, id: TopicPartition, slot: u32) -> bool {
+        let is_new = self.view.image.is_newly_tiered(id);
+        if is_new {
+            let partition = self.service.partition_mut(slot);
+            partition.tier.untiered_start = partition.log.start_offset();
+        }
+        is_new
+    }
+
     fn add_leader(&mut self, id: TopicPartition, slot: u32) {
+        self.recall_untiered_start(id, slot);
         let partition = self.service.partition(slot);
         let (epoch, generation) = (partition.leader_epoch, partition.generation);
         let may_lack_records = match self.view.cluster.is_member {
@@ -88,7 +100,8 @@ impl TieringHost<'_> {
         };
         let (is_held, mode) =
             (may_lack_records && partition.awaits_comparison(), partition.settings.tiering);
-        // Only this run knows why the bucket lacks the earlier records, so the manifest is urgent.
+        // Under a controller of an earlier release, only this run knows why the bucket lacks the
+        // earlier records, so the manifest is urgent.
         let (end, is_new) = (partition.end().offset, partition.tier.untiered_start > Offset::ZERO);
         let due = if is_held || is_new { self.now.instant } else { self.tiering.quiet_until };
         match is_held {
@@ -210,6 +223,7 @@ impl TieringHost<'_> {
             return self.schedule_leader(id, Some(self.now.instant.after(RESTART_POLL)));
         }
         self.release_if_compared(id, slot);
+        let is_new = self.recall_untiered_start(id, slot);
         let step = self.with_leader((id, slot), TierLeader::next);
         self.note_findings(id);
         let (is_owner, is_foreign) =
@@ -223,7 +237,14 @@ impl TieringHost<'_> {
         // The remedy of a conflict changes the manifest, so it is not for another cluster's prefix.
         problems.retain(|_| !is_foreign || machine.conflict().is_none());
         let extent = machine.extent();
-        let uploaded_end = if is_owner { extent.uploaded_end } else { Offset::ZERO };
+        let uploaded_end = match is_owner {
+            true if is_new => extent.uploaded_end.min(extent.start),
+            true => extent.uploaded_end,
+            false => Offset::ZERO,
+        };
+        if is_new && is_owner && extent.uploaded_end > extent.start {
+            self.swap(newly_tiered_name(id), String::new());
+        }
         self.service.partition_mut(slot).tier.extent = TierExtent { uploaded_end, ..extent };
         // If the write-ahead log has no room, the next run tries again.
         start

@@ -3,6 +3,7 @@
 
 mod backup_age;
 mod backups;
+mod deletions;
 mod history;
 mod leading;
 mod ownership;
@@ -18,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use self::backup_age::BackupClock;
+use self::deletions::Deletions;
 use self::leading::HostedLeader;
 use self::ownership::Ownership;
 use self::questions::TierQuestion;
@@ -39,7 +41,7 @@ use crate::prng::Prng;
 use crate::store::{Destination, Reply};
 use crate::tier::{
     BackupWriter, BucketError, BucketOp, BucketResult, ClusterKeys, HistoryWriter, PageCache,
-    PageLookup, RemoteReader, TopicPurge,
+    PageLookup, RemoteReader,
 };
 use crate::trace::Event;
 use crate::types::{Instant, Now, ShardId, TopicPartition, Uuid};
@@ -90,14 +92,14 @@ pub(super) struct Tiering {
     restarts_due: BTreeSet<(Instant, TopicPartition)>,
     trust: BucketTrust,
     ownership: Ownership,
-    purge: Option<TopicPurge>,
+    deletions: Deletions,
     backup: Option<BackupWriter>,
     history: Option<HistoryWriter>,
     /// Only the shard that leads `_schemas` has one.
     schema_copy: Option<Box<SchemaCopy>>,
     /// The backup of the image at this position.
     encoded_metadata: Option<(LogIndex, Vec<u8>)>,
-    /// Set once a round of backups has seen a tiered topic.
+    /// Set once a round of backups has seen a tiered topic, or that the cluster has had one.
     has_backups: bool,
     pub(super) backup_clock: BackupClock,
     recipients: BTreeMap<u64, Recipient>,
@@ -120,7 +122,7 @@ impl Tiering {
             self.restarts_due.first().map(|it| it.0),
             self.trust.deadline(),
             self.ownership.deadline(),
-            self.purge.as_ref().and_then(TopicPurge::deadline),
+            self.deletions.deadline(),
             self.backup.as_ref().and_then(BackupWriter::deadline),
             self.history.as_ref().and_then(HistoryWriter::deadline),
         ];
@@ -186,7 +188,7 @@ impl TieringHost<'_> {
         let history = HistoryWriter::new(self.prng.next_u64(), self.tiering.quiet_until);
         self.tiering.history.get_or_insert(history);
         if self.view.shard == ShardId::FIRST {
-            self.purge();
+            self.begin_purge();
         }
         self.begin_checks();
         self.topics_changed(&self.view.image.topics().map(|it| it.id).collect::<Vec<_>>());
@@ -214,30 +216,6 @@ impl TieringHost<'_> {
             }
         }
         self.report_matching_logs();
-    }
-
-    pub(super) fn topic_deleted(&mut self, topic: Uuid) {
-        if !self.tiering.ownership.uses_bucket() && self.view.serving {
-            return;
-        }
-        self.tiering.history.iter_mut().for_each(|it| it.topic_deleted(topic));
-        if self.tiering.trust.is_behind_in(topic) {
-            let folder = self.keys().topic(topic);
-            return self.effects.log(Event::BucketProblem(format!(
-                "a deleted topic's folder {folder} has records that this broker never had, so it \
-                 is not emptied now"
-            )));
-        }
-        let now = self.now.instant;
-        self.purge().topic_deleted(topic, now);
-    }
-
-    fn purge(&mut self) -> &mut TopicPurge {
-        let (keys, due) = (self.keys(), self.tiering.quiet_until);
-        // In a cluster, the removed topics include those that restored controllers have forgotten.
-        let recalls = self.view.shard == ShardId::FIRST && !self.view.cluster.is_member;
-        let deleted = self.view.image.removed.iter().copied().take_while(|_| recalls);
-        self.tiering.purge.get_or_insert_with(|| TopicPurge::new(keys, deleted.collect(), due))
     }
 
     pub(super) fn take_requests(&mut self) {
@@ -279,18 +257,6 @@ impl TieringHost<'_> {
             && (!cluster.is_member || first_broker == Some(identity.node))
     }
 
-    fn run_purge(&mut self) {
-        let empties = self.acts_for_cluster() && !self.tiering.trust.is_replaced();
-        let (now, may_change) = (self.now.instant, self.may_change_bucket());
-        let Some(purge) = &mut self.tiering.purge else { return };
-        if !may_change && purge.deadline().is_some_and(|due| due <= now) {
-            purge.pause(now.after(self.settings.interval));
-        }
-        if let Some(op) = purge.next(self.now.instant, self.settings.interval, empties) {
-            self.ask_bucket(Recipient::Purge, op);
-        }
-    }
-
     pub(super) fn bucket_answered(&mut self, token: u64, result: BucketResult) {
         self.metrics.failures +=
             u64::from(result.as_ref().is_err_and(|it| *it != BucketError::Conflict));
@@ -311,13 +277,7 @@ impl TieringHost<'_> {
             Recipient::Fence => self.fence_answered(result),
             Recipient::OwnerWatch => self.watch_answered(result),
             Recipient::OwnerKeeper => self.keeper_answered(result),
-            Recipient::Purge => {
-                let (now, image) = (self.now.instant, Arc::clone(&self.view.image));
-                let (next, exists) = (image.next_producer_id, |id| image.topic(id).is_some());
-                if let Err(problem) = self.purge().completed(result, now, next, exists) {
-                    self.effects.log(Event::BucketProblem(problem));
-                }
-            }
+            Recipient::Purge => self.purge_answered(result),
             other => unreachable!("{other:?} does not ask the bucket"),
         }
     }

@@ -1,5 +1,6 @@
 //! Hosts the machines that decide whether this cluster owns its prefix.
 
+use super::backups::has_or_had;
 use super::{Recipient, TieringHost};
 use crate::config::{BucketLocation, TierMode, asks_for_tiering};
 use crate::controller::BucketSwap;
@@ -230,8 +231,7 @@ impl TieringHost<'_> {
         }
         let (facts, image) = (self.owner_facts(), &self.view.image);
         let keeper = self.tiering.ownership.keeper.as_mut().expect("it has asked");
-        let is_known = |id| image.topic(id).is_some() || image.removed.contains(&id);
-        let step = keeper.completed(result, &facts, is_known);
+        let step = keeper.completed(result, &facts, |topic| has_or_had(image, topic));
         let proposes = matches!(step, Some(KeeperStep::Propose(_)));
         self.take_keeper_step(step);
         // A renewal since the start shows that a broker at a known place is in this cluster.

@@ -18,6 +18,10 @@ const KMS_KEY: &str = "remote.log.storage.encryption.kms.key.id";
 const SCHEMES: [(&str, CloudApi); 3] =
     [("s3://", CloudApi::S3), ("gs://", CloudApi::Google), ("az://", CloudApi::Azure)];
 const PAGE_ENTRIES: usize = 16;
+/// Outlasts a weekend, so that an operator can still restore a topic that was deleted by mistake.
+const DELETE_DELAY: Duration = Duration::from_secs(3 * 86_400);
+/// A shorter task interval marks a trial, whose user wants to see a deletion take effect.
+const TRIAL_INTERVAL_BELOW: Duration = Duration::from_secs(1);
 /// Keeps multiples of the interval from overflowing.
 const INTERVAL_MAX: Duration = Duration::from_secs(365 * 86_400);
 
@@ -69,6 +73,8 @@ pub struct TieringSettings {
     pub interval: Duration,
     /// How long records may wait in the active segment before it is rolled for an upload.
     pub roll_after: Duration,
+    /// How long the objects of a deleted topic stay.
+    pub delete_delay: Duration,
     pub upload_bytes_per_second: u64,
     pub download_bytes_per_second: u64,
     pub fetch_wait_max: Duration,
@@ -99,11 +105,18 @@ pub(super) fn read(
     if !reader.boolean(TIERING_SYSTEM)? {
         return Ok(None);
     }
+    let interval = reader.millis("remote.log.manager.task.interval.ms")?.min(INTERVAL_MAX);
+    let delete_delay = match reader.whole_if_given("remote.log.topic.delete.delay.ms")? {
+        Some(millis) => Duration::from_millis(millis),
+        None if interval < TRIAL_INTERVAL_BELOW => 10 * interval,
+        None => DELETE_DELAY,
+    };
     Ok(Some(TieringSettings {
         location: location(reader)?,
         cache_bytes: reader.whole("remote.log.cache.bytes")?,
         memory_bytes: reader.whole("memory.bytes")?,
-        interval: reader.millis("remote.log.manager.task.interval.ms")?.min(INTERVAL_MAX),
+        interval,
+        delete_delay,
         roll_after: reader.millis("remote.log.upload.interval.max.ms")?,
         upload_bytes_per_second: reader.whole("remote.log.manager.copy.max.bytes.per.second")?,
         download_bytes_per_second: reader.whole("remote.log.manager.fetch.max.bytes.per.second")?,

@@ -85,6 +85,9 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
          Amazon manages."),
     row("remote.log.cache.bytes", Long, Some("2147483648"), from(0), ReadOnly, Effective,
         "The space in the first log directory for records that were read from tiered storage."),
+    row("remote.log.topic.delete.delay.ms", Long, None, from(0), ClusterWide, Effective,
+        "How long the objects of a deleted topic stay in the bucket; if unset, three days, or ten \
+         task intervals if remote.log.manager.task.interval.ms is below a second."),
     row("remote.log.upload.interval.max.ms", Long, Some("3600000"), from(1), ClusterWide, Effective,
         "How long records of a tiered topic wait in the active segment before it is closed for \
          an upload."),

@@ -4,13 +4,13 @@
 use std::fs;
 use std::path::PathBuf;
 
-use millstream_testing::command::millstream;
+use millstream_testing::command::{finish, millstream};
 use millstream_testing::folder::{Folder, content};
 use millstream_testing::waiting::eventually;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use super::ownership::claim;
+use super::ownership::{claim, wait_for_rounds};
 use super::{Restore, Tiered, assert_refuses_writes, options, start_in, uploaded};
 
 pub(super) fn root(it: &Tiered) -> PathBuf {
@@ -154,7 +154,10 @@ fn deleting_a_topic_on_an_old_disk_leaves_its_objects() {
     let disk = it.copy_disk();
     go_back_to(&mut it, disk);
     it.node.run(&["topics", "delete", "t", "--yes"]);
-    it.wait_for_log("is not emptied now");
+    it.wait_for_log("so it is not emptied");
+    wait_for_rounds(&it);
+    it.node.restart();
+    (0..3).for_each(|_| wait_for_rounds(&it));
     assert_eq!(it.objects(".log").len(), 2);
 }
 
@@ -203,6 +206,50 @@ fn a_topic_that_has_deleted_records_can_become_tiered() {
     it.node.run(&["topics", "trim", "u", "--before", "1", "--execute"]);
     it.node.run(&["configs", "set", "--topic", "u", "remote.storage.enable=true"]);
     eventually(|| it.objects("manifest").len(), |count| *count == 2);
+}
+
+#[test]
+fn a_trimmed_topic_becomes_tiered_across_a_restart_without_the_bucket() {
+    let mut it = uploaded(1024);
+    it.node.run(&["topics", "create", "u", "--partitions", "1"]);
+    it.node.produce(&["u"], b"deleted\nkept\n");
+    it.node.run(&["topics", "trim", "u", "--before", "1", "--execute"]);
+    let away = it.bucket.path().join("away");
+    fs::rename(root(&it), &away).unwrap();
+    let settings = ["remote.storage.enable=true", "local.retention.bytes=0"];
+    it.node.run(&[&["configs", "set", "--topic", "u"][..], &settings].concat());
+    it.node.restart();
+    fs::rename(away, root(&it)).unwrap();
+    it.node.run(&["configs", "set", "--all-brokers", "remote.log.upload.interval.max.ms=1"]);
+    let partition = || {
+        let described = finish(it.node.command(&["topics", "describe", "u", "--json"]), b"");
+        serde_json::from_slice::<Value>(&described.stdout).unwrap()["partitions"][0].take()
+    };
+    eventually(partition, |partition| partition["local_start_offset"] == 2);
+    assert_eq!(it.node.run(&["consume", "u"]), b"kept\n");
+}
+
+#[test]
+fn a_deleted_topic_can_be_restored_until_its_objects_have_waited() {
+    let mut it = uploaded(1024);
+    it.node.run(&["configs", "set", "--all-brokers", "remote.log.topic.delete.delay.ms=1h"]);
+    it.node.run(&["topics", "create", "a"]);
+    let restore = Restore::of(&it);
+    let plan = eventually(|| restore.report(&[]), |plan| plan["partitions"][0]["topic"] == "a");
+    it.node.run(&["topics", "delete", "t", "--yes"]);
+    it.node.restart();
+    it.node.run(&["topics", "create", "0"]);
+    eventually(|| restore.report(&[]), |plan| plan["partitions"][0]["topic"] == "0");
+    (0..2).for_each(|_| wait_for_rounds(&it));
+    let copy =
+        Restore::of(&it).execute(&["--read-only", "--backup", &plan["backup"].to_string()]).1;
+    assert!(copy.run(&["consume", "t"]) == it.written.as_bytes());
+
+    // A restored cluster still knows of the deletion.
+    it.node.stop();
+    it.node = restore.execute(&[]).1;
+    it.node.run(&["configs", "set", "--all-brokers", "remote.log.topic.delete.delay.ms=0"]);
+    eventually(|| it.objects(".log"), Vec::is_empty);
 }
 
 #[test]

@@ -1,0 +1,51 @@
+//! Stores what a decision means for the bucket, together with that decision. Brokers can then act on
+//! it however late they reach the bucket, and whoever leads by then.
+
+use crate::config::{TIERED_TOPIC, asks_for_tiering};
+use crate::metadata::{
+    BUCKET_DELETED, BUCKET_OWNER, BucketDeletion, Image, MetadataRecord, Topic, newly_tiered_name,
+    resource_type,
+};
+
+/// Puts the verdicts before `records`, so that no broker sees a change without its verdict.
+pub(super) fn prepend(image: &Image, records: &mut Vec<MetadataRecord>) {
+    let mut verdicts = Vec::new();
+    for record in &*records {
+        match record {
+            MetadataRecord::TopicRemoval { id } => {
+                verdicts.extend(image.topic(*id).into_iter().flat_map(|it| of_deletion(image, it)));
+            }
+            MetadataRecord::Setting {
+                resource_type: resource_type::TOPIC,
+                resource,
+                name,
+                value: Some(value),
+            } if name == TIERED_TOPIC && value.trim().eq_ignore_ascii_case("true") => {
+                // A topic that replaces its namesake begins empty.
+                let is_replaced = |id| records.contains(&MetadataRecord::TopicRemoval { id });
+                let topic = image.topic_named(resource);
+                let topic =
+                    topic.filter(|it| !asks_for_tiering(&it.settings) && !is_replaced(it.id));
+                let names = topic.into_iter().flat_map(|topic| names_of(topic));
+                verdicts.extend(names.map(|it| MetadataRecord::bucket_setting(&it, "true".into())));
+            }
+            _ => {}
+        }
+    }
+    records.splice(..0, verdicts);
+}
+
+fn names_of(topic: &Topic) -> impl Iterator<Item = String> {
+    topic.states().map(|(id, _)| newly_tiered_name(id))
+}
+
+fn of_deletion(image: &Image, topic: &Topic) -> Vec<MetadataRecord> {
+    let stored = names_of(topic).filter(|name| image.bucket_setting(name).is_some());
+    let mut records = Vec::from_iter(stored.map(|it| MetadataRecord::bucket_setting_removal(&it)));
+    // A topic keeps the setting when tiering is turned off.
+    if topic.settings.contains_key(TIERED_TOPIC) && image.bucket_setting(BUCKET_OWNER).is_some() {
+        let name = format!("{BUCKET_DELETED}{}", topic.id);
+        records.push(MetadataRecord::bucket_setting(&name, BucketDeletion::Undated.to_string()));
+    }
+    records
+}
