@@ -39,6 +39,7 @@ impl RequestKind {
             BucketOp::Read(read) => Self("get", read.object.key.clone()),
             BucketOp::Put { key, .. } => Self::write(key),
             BucketOp::Upload(order) => Self("upload", order.keys.folder()),
+            BucketOp::Compare(order) => Self("compare", order.keys.folder()),
             BucketOp::Manifest(op) => Self(op.action(), folder_of(&op.keys.manifest()).to_owned()),
             BucketOp::List { folder } => Self("list", folder.clone()),
             BucketOp::Delete { keys } => {

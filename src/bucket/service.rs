@@ -4,6 +4,7 @@
 use core::ops::Range;
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::os::unix::fs::FileExt as _;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -19,8 +20,8 @@ use crate::pacer::{Pacer, SendRate};
 use crate::pool::TaskPool;
 use crate::probe::{ProbeError, ProbedStore};
 use crate::tier::{
-    BucketDone, BucketError, BucketOp, BucketResult, ManifestWork, ObjectStore, SegmentSource,
-    SegmentUpload, perform, upload,
+    BucketDone, BucketError, BucketOp, BucketResult, ManifestWork, ObjectStore, SegmentComparison,
+    SegmentSource, SegmentUpload, perform, upload,
 };
 
 pub(crate) type SharedStore = Arc<dyn ObjectStore + Send + Sync>;
@@ -137,6 +138,7 @@ impl Bucket {
         match op {
             BucketOp::Read(read) => self.cache.read(*read, Box::new(done)),
             BucketOp::Upload(order) => self.uploads.run(move || done(shared.upload(&order))),
+            BucketOp::Compare(order) => self.changes.run(move || done(shared.compare(&order))),
             BucketOp::Get { .. } => self.lookups.run(move || done(perform(&*shared.store, op))),
             BucketOp::Manifest(ref it) => {
                 let pool = match it.work() {
@@ -220,6 +222,18 @@ impl SharedState {
         // The read that follows reports a failure of the store.
         let _ = self.store.stream(key, 0..LONG_MANIFEST_BYTES, &mut |it| bytes += it.len() as u64);
         bytes >= LONG_MANIFEST_BYTES
+    }
+
+    fn compare(&self, order: &SegmentComparison) -> BucketResult {
+        let path = &order.log_file;
+        let file = File::open(&**path)
+            .map_err(|error| BucketError::Failed(format!("{path} cannot be read: {error}")))?;
+        let read = |range: Range<u64>| {
+            let mut bytes = vec![0; (range.end - range.start) as usize];
+            file.read_exact_at(&mut bytes, range.start).ok().map(|()| bytes)
+        };
+        let index = fs::read(&*order.index_file).unwrap_or_default();
+        order.run(&*self.store, &index, read).map(BucketDone::Compared)
     }
 
     fn upload(&self, order: &SegmentUpload) -> BucketResult {

@@ -50,6 +50,12 @@ impl SimBucket {
                 upload(self, &mut files, &order).map(|it| BucketDone::Uploaded(Box::new(it)))
             }
             BucketOp::Read(read) => self.read(&read),
+            BucketOp::Compare(order) => {
+                let read = |range: Range<u64>| {
+                    files.log.get(range.start as usize..range.end as usize).map(<[u8]>::to_vec)
+                };
+                order.run(self, &[], read).map(BucketDone::Compared)
+            }
             other => perform(self, other),
         }
     }

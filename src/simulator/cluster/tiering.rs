@@ -53,17 +53,18 @@ fn folder_of<'a>(op: &'a BucketOp, name: &str) -> Option<&'a str> {
 }
 
 fn copy_files(disks: &mut Disks, op: &BucketOp) -> CopiedFiles {
-    let BucketOp::Upload(order) = op else { return CopiedFiles::default() };
+    let (log, snapshot) = match op {
+        BucketOp::Upload(order) => (&order.log_file, Some(&order.snapshot_file)),
+        BucketOp::Compare(order) => (&order.log_file, None),
+        _ => return CopiedFiles::default(),
+    };
     let mut read = |path: &FileName| match disks
         .attempt(DiskOp::ReadFile { path: path.clone(), bytes_max: u64::MAX })
     {
         Some(DiskDone::Bytes(bytes)) => Some(bytes),
         _ => None,
     };
-    CopiedFiles {
-        log: read(&order.log_file).unwrap_or_default(),
-        snapshot: read(&order.snapshot_file),
-    }
+    CopiedFiles { log: read(log).unwrap_or_default(), snapshot: snapshot.and_then(read) }
 }
 
 impl FaultyBucket {

@@ -5,7 +5,9 @@ use core::fmt;
 use core::ops::Range;
 use std::sync::Arc;
 
-use super::{ManifestDone, ManifestOp, SegmentUpload, UploadedSegment};
+use super::{
+    Likeness, ManifestDone, ManifestOp, SegmentComparison, SegmentUpload, UploadedSegment,
+};
 use crate::io::MemoryRange;
 use crate::log::Parts;
 use crate::record::crc32c;
@@ -132,6 +134,8 @@ pub enum BucketOp {
     /// Completes with [`BucketDone::Uploaded`].
     Upload(Box<SegmentUpload>),
     Read(Box<RangeRead>),
+    /// Completes with [`BucketDone::Compared`].
+    Compare(Box<SegmentComparison>),
     /// Completes with [`BucketDone::Manifest`].
     Manifest(Box<ManifestOp>),
 }
@@ -139,7 +143,7 @@ pub enum BucketOp {
 impl BucketOp {
     pub fn is_change(&self) -> bool {
         match self {
-            Self::Get { .. } | Self::List { .. } | Self::Read(_) => false,
+            Self::Get { .. } | Self::List { .. } | Self::Read(_) | Self::Compare(_) => false,
             Self::Put { .. } | Self::Delete { .. } | Self::Upload(_) => true,
             Self::Manifest(op) => op.is_change(),
         }
@@ -155,6 +159,7 @@ pub enum BucketDone {
     /// The objects and folders directly in a folder. The names of folders end with a slash.
     Names(Vec<String>),
     Uploaded(Box<UploadedSegment>),
+    Compared(Likeness),
     Bytes(MemoryRange),
     /// The bytes of each range.
     Parts(Vec<Parts>),
@@ -229,7 +234,7 @@ pub trait ObjectWriter {
 ///
 /// # Panics
 ///
-/// For an upload or a read, which also need the disk.
+/// For an upload, a read or a comparison, which also need the disk.
 pub fn perform(store: &dyn ObjectStore, op: BucketOp) -> BucketResult {
     match op {
         BucketOp::Get { key } => store.get(&key).map(BucketDone::Object),
@@ -239,6 +244,8 @@ pub fn perform(store: &dyn ObjectStore, op: BucketOp) -> BucketResult {
         BucketOp::List { folder } => store.list(&folder).map(BucketDone::Names),
         BucketOp::Delete { keys } => store.delete(&keys).map(|()| BucketDone::Done),
         BucketOp::Manifest(op) => op.run(store).map(|it| BucketDone::Manifest(Box::new(it))),
-        BucketOp::Upload(_) | BucketOp::Read(_) => unreachable!("{op:?} needs the disk"),
+        BucketOp::Upload(_) | BucketOp::Read(_) | BucketOp::Compare(_) => {
+            unreachable!("{op:?} needs the disk")
+        }
     }
 }

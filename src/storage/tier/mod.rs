@@ -3,6 +3,7 @@
 
 mod backup;
 mod bucket;
+mod comparison;
 mod envelope;
 mod history;
 mod keys;
@@ -28,6 +29,7 @@ pub use self::bucket::{
     BucketDone, BucketError, BucketOp, BucketResult, ChunkedObject, ObjectStore, ObjectVersion,
     ObjectWriter, Precondition, RangeRead, perform,
 };
+pub use self::comparison::{Likeness, SegmentComparison};
 pub use self::history::{
     EndMark, EndMarks, HistoryListing, HistoryRound, HistoryWriter, LeaderEnd, OffsetsVersion,
     VersionName,

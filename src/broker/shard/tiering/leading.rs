@@ -207,6 +207,7 @@ impl TieringHost<'_> {
             is_read_only,
             may_upload: tiering.uploads < UPLOADS_MAX,
             is_starting: trust.is_starting(),
+            incarnation: tiering.ownership.incarnation(),
             permits: TierPermits {
                 cut: accepts_loss || hosted.is_unclean,
                 hole: accepts_loss,

@@ -1,5 +1,8 @@
 //! Reads the manifest, compares it with the leader's log, and claims it.
 
+use core::ops::ControlFlow;
+
+use super::lineage::writer_in;
 use super::{
     BACKOFF_MIN, DoomedObjects, HURRIED_BACKOFF_MAX, PendingStep, Standing, TierConflict,
     TierFacts, TierLeader, TierStep,
@@ -67,7 +70,7 @@ impl TierLeader {
     }
 
     /// Leaves the folder alone, and reads the manifest again after an interval.
-    fn refuse(&mut self, conflict: TierConflict, facts: &TierFacts<'_>) {
+    pub(super) fn refuse(&mut self, conflict: TierConflict, facts: &TierFacts<'_>) {
         self.problems.push(conflict.describe(&self.keys));
         (self.conflict, self.has_looked) = (Some(conflict), true);
         // The order to delete may come from an old disk. Turning tiering on takes it back.
@@ -147,6 +150,9 @@ impl TierLeader {
                  {end}, which are no longer served: `millstream bucket set-aside` lists them"
             ));
         }
+        if !closes && let ControlFlow::Break(step) = self.compare_records(&next, facts) {
+            return step;
+        }
         if closes || (next.is_closed && start <= next.end.max(partition.tier.untiered_start)) {
             next.restart(start, closes);
         } else if next.end < start {
@@ -166,6 +172,7 @@ impl TierLeader {
         (self.conflict, self.has_matched) = (None, true);
         self.may_claim(facts).then_some(())?;
         self.problems.append(&mut notes);
+        self.writer = writer_in(facts.incarnation, self.writer);
         self.write(next, None, facts)
     }
 

@@ -12,6 +12,8 @@ pub enum TierConflict {
     Hole { from: Offset, end: Offset },
     /// The records before `start` have left the disk, and the folder is empty.
     NoFolder { start: Offset },
+    /// The uploaded records from this offset on cannot be compared with the local ones.
+    Unproven { from: Offset },
     /// Another leader has claimed the manifest. Its records from `end` on may differ from the log.
     Taken { end: Offset },
 }
@@ -40,6 +42,12 @@ impl TierConflict {
                  stop: check remote.log.storage.url on this broker. To go on without earlier \
                  records, run {}",
                 command(start)
+            ),
+            Self::Unproven { from } => format!(
+                "the last uploaded batch is missing or damaged in the bucket or in the leader's \
+                 log, so the two cannot be compared, and uploads stop. Put the last segment's \
+                 objects back. To upload the leader's records again instead, run {}",
+                command(from)
             ),
             Self::Taken { end } => format!(
                 "another leader has claimed the manifest, so this broker stops uploading. If that \

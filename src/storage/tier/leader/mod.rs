@@ -7,6 +7,7 @@
 mod claim;
 mod conflict;
 pub(super) mod leftovers;
+mod lineage;
 mod markers;
 mod read_only;
 mod upkeep;
@@ -20,8 +21,8 @@ use self::leftovers::Leftovers;
 use self::writing::DoomedObjects;
 use super::pages::{ManifestTask, WrittenManifest};
 use super::{
-    BucketDone, BucketError, BucketOp, BucketResult, FolderSurvey, Manifest, ManifestDone,
-    ObjectVersion, PartitionKeys, RemoteSegment, SegmentUpload, UploadedSegment,
+    BucketDone, BucketError, BucketOp, BucketResult, FolderSurvey, Likeness, Manifest,
+    ManifestDone, ObjectVersion, PartitionKeys, RemoteSegment, SegmentUpload, UploadedSegment,
 };
 use crate::config::TieringSettings;
 use crate::log::{AbortedTransaction, RetentionLimits};
@@ -57,6 +58,8 @@ pub struct TierFacts<'a> {
     /// Set while the shard makes its first checks of the bucket.
     pub is_starting: bool,
     pub permits: TierPermits,
+    /// The incarnation of this cluster's stamp; 0 while it has none.
+    pub incarnation: u64,
 }
 
 /// The changes that a leader may make without an operator.
@@ -107,6 +110,7 @@ enum Standing {
 enum PendingStep {
     Read,
     CheckFolder,
+    Compare(RemoteSegment),
     Write(Box<Manifest>),
     FindAborted(Box<SegmentUpload>),
     Upload,
@@ -140,6 +144,8 @@ pub struct TierLeader {
     /// The end of the last manifest that was this machine's own.
     agreed_end: Option<Offset>,
     conflict: Option<TierConflict>,
+    /// The result of comparing this segment's last batch with the local log.
+    compared: Option<(RemoteSegment, Likeness)>,
     /// No claim is made before this time, unless the machine is hurried.
     quiet_until: Instant,
     /// When the manifest was last read or written.
@@ -200,6 +206,7 @@ impl TierLeader {
             inherited_end: log_end,
             agreed_end: None,
             conflict: None,
+            compared: None,
             quiet_until: due,
             read_at: due,
             manifest: None,
@@ -391,6 +398,7 @@ impl TierLeader {
             step,
             PendingStep::Read
                 | PendingStep::CheckFolder
+                | PendingStep::Compare(_)
                 | PendingStep::ListUnnamed
                 | PendingStep::ReadUnnamed
         );
@@ -398,6 +406,7 @@ impl TierLeader {
         let is_survey = matches!(step, PendingStep::ListUnnamed);
         let doing = match step {
             PendingStep::Read | PendingStep::CheckFolder => "read the manifest",
+            PendingStep::Compare(_) => "compare the uploaded records with the log",
             PendingStep::Write(_) => "write the manifest",
             PendingStep::FindAborted(_) | PendingStep::Upload => "upload a segment",
             PendingStep::FindOutcomes(_) => "end the uploaded transactions",
@@ -472,6 +481,9 @@ impl TierLeader {
                 let root = Manifest::clone(&sent);
                 let written = WrittenManifest { root, version, release: None, is_rebuilt: false };
                 self.written(&sent, written, facts.now.instant);
+            }
+            (PendingStep::Compare(segment), BucketDone::Compared(likeness)) => {
+                self.compared = Some((segment, likeness));
             }
             (PendingStep::Upload, BucketDone::Uploaded(it)) => self.uploaded = Some(it),
             (PendingStep::ListUnnamed, BucketDone::Names(names)) => {

@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use super::ownership::{claim, wait_for_rounds};
-use super::{Restore, Tiered, assert_refuses_writes, options, start_in, uploaded};
+use super::{MEBIBYTE, Restore, Tiered, assert_refuses_writes, options, start_in, uploaded};
 
 pub(super) fn root(it: &Tiered) -> PathBuf {
     it.bucket.path().join("root")
@@ -146,6 +146,50 @@ fn an_old_disk_wins_on_an_operators_word_and_the_newer_records_can_be_downloaded
     let listed = set_aside(&it, &["--bring-back", "--download", copies.path().to_str().unwrap()]);
     assert_eq!(listed[0]["state"], "offsets reused");
     assert!(content(copies.path()).iter().any(|(_, bytes)| *bytes == newer));
+}
+
+#[test]
+fn an_old_disk_keeps_the_records_that_it_took_while_the_bucket_was_away() {
+    let mut it = uploaded(1024);
+    let disk = it.copy_disk();
+    upload_one(&mut it);
+    it.node.stop();
+    let away = it.bucket.path().join("away");
+    fs::rename(root(&it), &away).unwrap();
+    it.node = start_in(disk, &root(&it));
+    let own = format!("{:01023}\n", 77).repeat(2);
+    it.node.produce(&["t"], own.as_bytes());
+    it.written.replace_range(1024.., &own);
+    it.node.stop();
+    fs::rename(away, root(&it)).unwrap();
+    it.node.restart();
+    claim(&it);
+    it.wait_for_log("the offsets from 1 to 2 in the bucket, so the partition takes no writes");
+    run_logged_command(&it);
+    it.upload_all();
+    it.assert_reads_from(0, &[]);
+}
+
+#[test]
+fn a_moved_disk_goes_on_once_its_records_are_found_in_the_bucket() {
+    let mut it = uploaded(1024);
+    it.set(&["local.retention.bytes=-2"]);
+    it.write(3 * MEBIBYTE);
+    it.wait_for_offset("last_uploaded_offset", 2000);
+    it.node.stop();
+    it.node = start_in(it.copy_stopped_disk(), &root(&it));
+    let metas = Vec::from_iter(it.objects(".meta").into_iter().map(|it| (fs::read(&it), it)));
+    for (_, meta) in &metas {
+        fs::remove_file(meta).unwrap();
+    }
+    claim(&it);
+    it.wait_for_log("so the two cannot be compared");
+    for (bytes, meta) in metas {
+        fs::write(meta, bytes.unwrap()).unwrap();
+    }
+    it.set(&["local.retention.bytes=0"]);
+    it.upload_all();
+    it.assert_reads_from(0, &[]);
 }
 
 #[test]
