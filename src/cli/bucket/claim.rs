@@ -1,15 +1,12 @@
 //! `millstream bucket claim`.
 
-use std::thread;
-
 use clap::Args;
 
+use super::activity::Activity;
 use crate::cli::CliError;
 use crate::cli::bucket_access::BucketAccess;
 use crate::cli::output::print;
-use crate::tier::{
-    BucketOwner, ClusterKeys, Heartbeat, OwnerStamp, Precondition, silence_of_stopped,
-};
+use crate::tier::{BucketOwner, ClusterKeys, OwnerStamp, Precondition};
 
 /// Make a cluster the owner of its prefix in the bucket
 ///
@@ -45,13 +42,12 @@ pub(super) fn run(args: &ClaimArgs) -> Result<(), CliError> {
     let (settings, keys) = (args.access.settings()?.tiering, args.cluster);
     let store = millstream_bucket::open_store(&settings.location).map_err(CliError::Message)?;
     let failed = |error| failure!("cannot claim {}: {error}", keys.folder());
-    let read = || Ok((store.get(&keys.owner())?, store.get(&keys.heartbeat())?));
-    let before = read().map_err(failed)?;
-    let owner = before.0.as_ref().map(|(bytes, _)| BucketOwner::decode(bytes));
+    let before = Activity::read(&*store, keys).map_err(failed)?;
+    let owner = before.owner.as_ref().map(|(bytes, _)| BucketOwner::decode(bytes));
     let present = match &owner {
         Some(Ok(it)) => format!("its owner has the stamp {}", it.stamp),
         Some(Err(what)) => format!("the object {} {what}", keys.owner()),
-        None if before.1.is_some() => "it has no owner".to_owned(),
+        None if before.heartbeat.is_some() => "it has no owner".to_owned(),
         None => "no cluster has used it: check remote.log.storage.url".to_owned(),
     };
     print(format!(
@@ -62,20 +58,13 @@ pub(super) fn run(args: &ClaimArgs) -> Result<(), CliError> {
     if !args.execute {
         return print("nothing was changed: add --execute to claim\n");
     }
-    let heartbeat = before.1.as_ref().and_then(|(bytes, _)| Heartbeat::decode(bytes).ok());
-    // An owner without a controller renews no stamp, but may still write heartbeats.
-    let period =
-        owner.and_then(Result::ok).map(|it| it.period).max(heartbeat.map(|it| it.interval));
-    let wait = silence_of_stopped(period.unwrap_or_default());
-    eprintln!("watching the bucket for {} s, to see that no cluster uses it", wait.as_secs());
-    thread::sleep(wait);
-    if read().map_err(failed)? != before {
+    if before.goes_on(&*store, keys).map_err(failed)? {
         bail!(
             "a cluster still writes to this prefix, so nothing was changed. If that is not the \
              rightful owner, stop all its brokers"
         );
     }
-    let unchanged = before.0.map_or(Precondition::Absent, |it| Precondition::Unchanged(it.1));
+    let unchanged = before.owner.map_or(Precondition::Absent, |it| Precondition::Unchanged(it.1));
     store
         .put(&keys.owner(), BucketOwner::released(args.stamp.claimed()).encode(), unchanged)
         .map_err(failed)?;

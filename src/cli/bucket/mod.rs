@@ -1,5 +1,6 @@
 //! `millstream bucket`.
 
+mod activity;
 mod claim;
 mod continuation;
 mod set_aside;

@@ -89,6 +89,10 @@ impl PartitionKeys {
         Some(ClusterKeys(cluster.parse().ok()?).partition(id))
     }
 
+    pub fn cluster(&self) -> Option<ClusterKeys> {
+        self.0.split_once('/')?.0.parse().ok().map(ClusterKeys)
+    }
+
     pub fn folder(&self) -> String {
         self.0.clone()
     }

@@ -76,8 +76,8 @@ impl Tiering {
     pub(in crate::shard) fn obstacle(&self) -> Option<String> {
         let conflict = || {
             let all = self.trust.conflicts.iter();
-            let (id, it) = all.min_by_key(|(_, it)| !matches!(it, TierConflict::Behind { .. }))?;
-            Some(it.describe(self.leaders.get(id)?.machine.keys()))
+            let (id, _) = all.min_by_key(|(_, it)| !matches!(it, TierConflict::Behind { .. }))?;
+            self.leaders.get(id)?.machine.describe_conflict()
         };
         let replaced = self.trust.is_replaced().then(|| REPLACED.to_owned());
         // The remedy of a conflict changes the manifest, so it is not for another cluster's prefix.

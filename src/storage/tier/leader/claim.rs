@@ -43,20 +43,23 @@ impl TierLeader {
             (false, true) => Standing::Fenced,
             (false, false) => Standing::Unclaimed,
         };
-        if self.is_fenced() {
+        let conflict = self.is_fenced().then(|| {
             let (from, end) = (self.divergence(&manifest, facts), manifest.end);
             let behind =
                 from.filter(|_| !self.has_agreed).map(|from| TierConflict::Behind { from, end });
             // A copy writes other records in the same epoch, so its uploads must not pass for ours.
             let end = self.agreed_end.unwrap_or(end).min(end);
-            self.refuse(behind.unwrap_or(TierConflict::Taken { end }), facts);
-        }
+            behind.unwrap_or(TierConflict::Taken { end })
+        });
         self.conflict.take_if(|_| is_own);
         self.has_claimed |= is_own;
         self.has_agreed |= is_own;
         self.agreed_end = is_own.then_some(manifest.end).or(self.agreed_end);
         (self.manifest, self.version) = (Some(manifest), Some(version));
         self.read_at = facts.now.instant;
+        if let Some(conflict) = conflict {
+            self.refuse(conflict, facts);
+        }
     }
 
     /// Makes the manifest count as another writer's, so that it is compared with the log again.
@@ -71,8 +74,8 @@ impl TierLeader {
 
     /// Leaves the folder alone, and reads the manifest again after an interval.
     pub(super) fn refuse(&mut self, conflict: TierConflict, facts: &TierFacts<'_>) {
-        self.problems.push(conflict.describe(&self.keys));
         (self.conflict, self.has_looked) = (Some(conflict), true);
+        self.problems.extend(self.describe_conflict());
         // The order to delete may come from an old disk. Turning tiering on takes it back.
         self.must_close &= !facts.partition.settings.tiering.is_on();
         self.due = facts.now.instant.after(facts.settings.interval);

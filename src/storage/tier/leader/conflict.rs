@@ -1,5 +1,6 @@
 //! The disagreements between a leader and the bucket that only an operator may resolve.
 
+use crate::record::crc32c;
 use crate::tier::PartitionKeys;
 use crate::types::Offset;
 
@@ -19,10 +20,19 @@ pub enum TierConflict {
 }
 
 impl TierConflict {
+    /// Shows `bucket continue` that a leader has advised this offset for the manifest with this
+    /// number. The end of a conflict is a write of the manifest, which makes the code invalid.
+    pub fn code(keys: &PartitionKeys, at: Offset, manifest_number: u64) -> String {
+        format!("{:08x}", crc32c(format!("{} {at} {manifest_number}", keys.folder()).as_bytes()))
+    }
+
     /// The problem and its remedies, for the operator.
-    pub fn describe(self, keys: &PartitionKeys) -> String {
-        let command =
-            |at: Offset| format!("`millstream bucket continue {} --at {at}`", keys.folder());
+    pub(super) fn describe(self, keys: &PartitionKeys, manifest_number: Option<u64>) -> String {
+        let command = |at: Offset| {
+            let code = manifest_number.map(|number| Self::code(keys, at, number));
+            let option = code.map(|code| format!(" --conflict {code}")).unwrap_or_default();
+            format!("`millstream bucket continue {} --at {at}{option}`", keys.folder())
+        };
         match self {
             Self::Behind { from, end } => format!(
                 "the leader's log lacks or contradicts the offsets from {from} to {end} in the \

@@ -274,6 +274,12 @@ impl TierLeader {
         self.conflict
     }
 
+    /// The conflict and its remedies, for the operator.
+    pub fn describe_conflict(&self) -> Option<String> {
+        let stored = self.manifest.as_ref().filter(|_| self.version.is_some());
+        Some(self.conflict?.describe(&self.keys, stored.map(|manifest| manifest.number)))
+    }
+
     pub fn is_fenced(&self) -> bool {
         self.standing == Standing::Fenced
     }

@@ -231,6 +231,25 @@ fn the_uploads_of_a_copy_do_not_replace_the_records_of_the_original() {
 }
 
 #[test]
+fn a_running_owner_is_continued_only_at_a_conflict_that_it_reports() {
+    let mut it = uploaded(2048);
+    let manifest = it.objects("manifest").remove(0);
+    let folder = manifest.parent().unwrap().strip_prefix(root(&it)).unwrap().to_str().unwrap();
+    let arguments = ["continue", folder, "--at", "1", "--execute"];
+    for more in [&[][..], &["--conflict", "00000000"]] {
+        let mut command = millstream(&["bucket"]);
+        command.args(arguments).args(more).args(options(&root(&it)));
+        let refusal = command.output().unwrap();
+        let said = String::from_utf8_lossy(&refusal.stderr);
+        assert!(!refusal.status.success() && said.contains("so nothing was changed"), "{said}");
+    }
+    upload_one(&mut it);
+    it.assert_reads_from(0, &[]);
+    it.node.stop();
+    on_bucket(&it, &arguments);
+}
+
+#[test]
 fn a_mistyped_prefix_gets_no_segment() {
     let mut it = uploaded(1024);
     restart_on(&mut it, "toor");
