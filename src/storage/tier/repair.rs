@@ -82,6 +82,48 @@ impl Manifest {
         kept
     }
 
+    /// The first served offset that a later leader has uploaded again. This manifest is then an
+    /// earlier version, and that leader may have cut the log there.
+    ///
+    /// If the local record at `limit` is older than that leader, the log does not continue its history.
+    pub(super) fn superseded_from(
+        &self,
+        unnamed: &[RemoteSegment],
+        limit: Offset,
+        local: &LeaderEpochs,
+    ) -> Option<Offset> {
+        let supersedes = |segment: &&RemoteSegment| {
+            let epoch = segment.name.leader_epoch;
+            epoch > self.leader_epoch
+                && segment.end_offset > self.start
+                && local.epoch_at(limit).is_none_or(|first| first >= epoch)
+        };
+        let starts =
+            unnamed.iter().filter(supersedes).map(|it| it.name.base_offset.max(self.start));
+        starts.min().filter(|from| *from < self.end)
+    }
+
+    /// Serves the later leaders' segments in place of those that they supersede, if they reach the
+    /// local log at `limit`. Returns their number. The replaced segments are set aside.
+    pub(super) fn adopt_later_history(
+        &mut self,
+        unnamed: &[RemoteSegment],
+        limit: Offset,
+        local: &LeaderEpochs,
+    ) -> usize {
+        let Some(from) = self.superseded_from(unnamed, limit, local) else { return 0 };
+        let mut later = self.clone();
+        later.cut(from);
+        let mut uploads = later.uncut(unnamed, local);
+        uploads.retain(|segment| segment.name.leader_epoch > self.leader_epoch);
+        let count = later.adopt(&uploads, Some(limit));
+        if later.end < limit {
+            return 0;
+        }
+        *self = later;
+        count
+    }
+
     /// Appends the unnamed segments that continue the manifest, up to the offset `limit`. Returns
     /// their number.
     ///

@@ -279,6 +279,22 @@ fn only_segments_that_a_later_manifest_can_have_named_are_adopted() {
     assert!(adopted(&[(10, 20, 1)], None).is_empty());
 }
 
+/// The manifest is from before an unclean election, whose winner has cut the log at 15.
+#[test]
+fn the_later_history_replaces_the_records_of_an_earlier_manifest() {
+    let found = [(15, 25, 3), (25, 40, 3)].map(unnamed);
+    for (found, local_epoch, served, set_aside) in [
+        (&found[..], 3, &[10, 15, 25, 40][..], &[20, 30][..]),
+        (&found[..1], 3, &[10, 20, 30], &[]),
+        (&found[..], 2, &[10, 20, 30], &[]),
+    ] {
+        let mut it = Manifest { leader_epoch: LeaderEpoch::new(2), ..manifest(&[0; 3]) };
+        it.adopt_later_history(found, Offset::new(40), &epochs(&[(local_epoch, 40)]));
+        let it = Manifest::decode(&it.encode()).unwrap();
+        assert_eq!([ends(&it.segments), ends(&it.set_aside)], [served, set_aside]);
+    }
+}
+
 /// The leader of epoch 4 has uploaded only a part of its predecessor's segments again.
 #[test]
 fn earlier_uploads_continue_later_ones_if_the_local_log_continues_their_epoch() {

@@ -164,7 +164,10 @@ impl TierLeader {
             let needs_pages = |it: &RemoteSegment| {
                 it.end_offset > next.end && next.cut_needs_pages(it.name.base_offset)
             };
-            if survey.complete.iter().any(needs_pages) {
+            let superseded = next.superseded_from(&survey.complete, start, &partition.epochs);
+            if survey.complete.iter().any(needs_pages)
+                || superseded.is_some_and(|from| next.cut_needs_pages(from))
+            {
                 return self.ask(PendingStep::Read, ManifestTask::ReadWhole.on(&self.keys));
             }
             if let Err(conflict) = reach_local_log(&mut next, &survey.complete, facts, &mut notes) {
@@ -200,10 +203,13 @@ fn reach_local_log(
     let start = facts.partition.log.start_offset();
     let (epochs, may_be_cut) = (&facts.partition.epochs, facts.permits.cut);
     let knows_cuts = !(may_be_cut && next.is_closed);
+    let mut count = 0;
     if next.is_closed {
         let later = unnamed.iter().filter(|it| it.end_offset > next.end);
         let first = later.map(|it| it.name.base_offset.max(next.end)).fold(start, Offset::min);
         next.restart(first, false);
+    } else {
+        count += next.adopt_later_history(unnamed, start, epochs);
     }
     if planted(Bug::TrustOldManifest) {
         next.end = start;
@@ -212,7 +218,7 @@ fn reach_local_log(
     let was_untiered = start <= facts.partition.tier.untiered_start;
     let may_skip = facts.permits.hole || was_untiered;
     let mut unnamed = if may_be_cut { next.uncut(unnamed, epochs) } else { unnamed.to_vec() };
-    let mut count = next.adopt(&unnamed, Some(start));
+    count += next.adopt(&unnamed, Some(start));
     // A leader that had the records itself may have claimed the earlier version. The uploads of the
     // leaders before it are committed records too, unless the log was cut since.
     if !was_untiered && knows_cuts && next.set_aside.is_empty() {
