@@ -7,7 +7,6 @@ mod deletions;
 mod history;
 mod leading;
 mod ownership;
-mod pages;
 mod questions;
 mod read_queue;
 mod reading;
