@@ -226,7 +226,8 @@ fn next_fence(
 
 fn other_topics(image: &Image, folders: &[String], deleted: &[String]) -> Vec<Uuid> {
     let ids = folders.iter().filter_map(|name| name.strip_suffix('/')?.parse::<Uuid>().ok());
-    ids.filter(|id| image.topic(*id).is_none() && !deleted.contains(&id.to_string())).collect()
+    let is_known = |id: Uuid| image.topic(id).is_some() || image.bucket_deletion(id).is_some();
+    ids.filter(|id| !is_known(*id) && !deleted.contains(&id.to_string())).collect()
 }
 
 impl RestorePlan {

@@ -3,6 +3,7 @@
 
 mod backup;
 mod bucket;
+mod comparison;
 mod envelope;
 mod history;
 mod keys;
@@ -28,6 +29,7 @@ pub use self::bucket::{
     BucketDone, BucketError, BucketOp, BucketResult, ChunkedObject, ObjectStore, ObjectVersion,
     ObjectWriter, Precondition, RangeRead, perform,
 };
+pub use self::comparison::{Likeness, SegmentComparison};
 pub use self::history::{
     EndMark, EndMarks, HistoryListing, HistoryRound, HistoryWriter, LeaderEnd, OffsetsVersion,
     VersionName,
@@ -37,14 +39,14 @@ pub use self::leader::{TierConflict, TierFacts, TierLeader, TierPermits, TierSte
 pub use self::manifest::{Manifest, RemoteSegment};
 pub use self::meta::{CHUNK_BYTES, SegmentMeta};
 pub use self::owner::{
-    BucketOwner, KeeperStep, OwnerDoubt, OwnerFacts, OwnerKeeper, OwnerStamp, OwnerStamps,
-    OwnerWatch, silence_of_stopped,
+    BrokerPlace, BucketOwner, KeeperStep, OwnerDoubt, OwnerFacts, OwnerKeeper, OwnerStamp,
+    OwnerStamps, OwnerWatch, silence_of_stopped,
 };
 pub use self::pages::{
     ManifestDone, ManifestOp, ManifestWork, Page, PageCache, PageLookup, PageName, PagedSegments,
     SegmentSeek,
 };
-pub use self::purge::TopicPurge;
+pub use self::purge::{DeletedFolder, PurgeFacts, TopicPurge};
 pub use self::reader::{ReaderOutput, RemoteRead, RemoteReader};
 pub use self::schemas::{
     SCHEMA_IDS_AFTER, SCHEMA_INDEX, SchemaBackupStep, SchemaBackupWriter, SchemaIndex,

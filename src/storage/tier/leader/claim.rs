@@ -1,5 +1,8 @@
 //! Reads the manifest, compares it with the leader's log, and claims it.
 
+use core::ops::ControlFlow;
+
+use super::lineage::writer_in;
 use super::{
     BACKOFF_MIN, DoomedObjects, HURRIED_BACKOFF_MAX, PendingStep, Standing, TierConflict,
     TierFacts, TierLeader, TierStep,
@@ -40,20 +43,23 @@ impl TierLeader {
             (false, true) => Standing::Fenced,
             (false, false) => Standing::Unclaimed,
         };
-        if self.is_fenced() {
+        let conflict = self.is_fenced().then(|| {
             let (from, end) = (self.divergence(&manifest, facts), manifest.end);
             let behind =
                 from.filter(|_| !self.has_agreed).map(|from| TierConflict::Behind { from, end });
             // A copy writes other records in the same epoch, so its uploads must not pass for ours.
             let end = self.agreed_end.unwrap_or(end).min(end);
-            self.refuse(behind.unwrap_or(TierConflict::Taken { end }), facts);
-        }
+            behind.unwrap_or(TierConflict::Taken { end })
+        });
         self.conflict.take_if(|_| is_own);
         self.has_claimed |= is_own;
         self.has_agreed |= is_own;
         self.agreed_end = is_own.then_some(manifest.end).or(self.agreed_end);
         (self.manifest, self.version) = (Some(manifest), Some(version));
         self.read_at = facts.now.instant;
+        if let Some(conflict) = conflict {
+            self.refuse(conflict, facts);
+        }
     }
 
     /// Makes the manifest count as another writer's, so that it is compared with the log again.
@@ -67,9 +73,9 @@ impl TierLeader {
     }
 
     /// Leaves the folder alone, and reads the manifest again after an interval.
-    fn refuse(&mut self, conflict: TierConflict, facts: &TierFacts<'_>) {
-        self.problems.push(conflict.describe(&self.keys));
+    pub(super) fn refuse(&mut self, conflict: TierConflict, facts: &TierFacts<'_>) {
         (self.conflict, self.has_looked) = (Some(conflict), true);
+        self.problems.extend(self.describe_conflict());
         // The order to delete may come from an old disk. Turning tiering on takes it back.
         self.must_close &= !facts.partition.settings.tiering.is_on();
         self.due = facts.now.instant.after(facts.settings.interval);
@@ -147,6 +153,9 @@ impl TierLeader {
                  {end}, which are no longer served: `millstream bucket set-aside` lists them"
             ));
         }
+        if !closes && let ControlFlow::Break(step) = self.compare_records(&next, facts) {
+            return step;
+        }
         if closes || (next.is_closed && start <= next.end.max(partition.tier.untiered_start)) {
             next.restart(start, closes);
         } else if next.end < start {
@@ -155,7 +164,10 @@ impl TierLeader {
             let needs_pages = |it: &RemoteSegment| {
                 it.end_offset > next.end && next.cut_needs_pages(it.name.base_offset)
             };
-            if survey.complete.iter().any(needs_pages) {
+            let superseded = next.superseded_from(&survey.complete, start, &partition.epochs);
+            if survey.complete.iter().any(needs_pages)
+                || superseded.is_some_and(|from| next.cut_needs_pages(from))
+            {
                 return self.ask(PendingStep::Read, ManifestTask::ReadWhole.on(&self.keys));
             }
             if let Err(conflict) = reach_local_log(&mut next, &survey.complete, facts, &mut notes) {
@@ -166,6 +178,7 @@ impl TierLeader {
         (self.conflict, self.has_matched) = (None, true);
         self.may_claim(facts).then_some(())?;
         self.problems.append(&mut notes);
+        self.writer = writer_in(facts.incarnation, self.writer);
         self.write(next, None, facts)
     }
 
@@ -190,10 +203,13 @@ fn reach_local_log(
     let start = facts.partition.log.start_offset();
     let (epochs, may_be_cut) = (&facts.partition.epochs, facts.permits.cut);
     let knows_cuts = !(may_be_cut && next.is_closed);
+    let mut count = 0;
     if next.is_closed {
         let later = unnamed.iter().filter(|it| it.end_offset > next.end);
         let first = later.map(|it| it.name.base_offset.max(next.end)).fold(start, Offset::min);
         next.restart(first, false);
+    } else {
+        count += next.adopt_later_history(unnamed, start, epochs);
     }
     if planted(Bug::TrustOldManifest) {
         next.end = start;
@@ -202,7 +218,7 @@ fn reach_local_log(
     let was_untiered = start <= facts.partition.tier.untiered_start;
     let may_skip = facts.permits.hole || was_untiered;
     let mut unnamed = if may_be_cut { next.uncut(unnamed, epochs) } else { unnamed.to_vec() };
-    let mut count = next.adopt(&unnamed, Some(start));
+    count += next.adopt(&unnamed, Some(start));
     // A leader that had the records itself may have claimed the earlier version. The uploads of the
     // leaders before it are committed records too, unless the log was cut since.
     if !was_untiered && knows_cuts && next.set_aside.is_empty() {

@@ -1,5 +1,6 @@
 //! The disagreements between a leader and the bucket that only an operator may resolve.
 
+use crate::record::crc32c;
 use crate::tier::PartitionKeys;
 use crate::types::Offset;
 
@@ -12,15 +13,26 @@ pub enum TierConflict {
     Hole { from: Offset, end: Offset },
     /// The records before `start` have left the disk, and the folder is empty.
     NoFolder { start: Offset },
+    /// The uploaded records from this offset on cannot be compared with the local ones.
+    Unproven { from: Offset },
     /// Another leader has claimed the manifest. Its records from `end` on may differ from the log.
     Taken { end: Offset },
 }
 
 impl TierConflict {
+    /// Shows `bucket continue` that a leader has advised this offset for the manifest with this
+    /// number. The end of a conflict is a write of the manifest, which makes the code invalid.
+    pub fn code(keys: &PartitionKeys, at: Offset, manifest_number: u64) -> String {
+        format!("{:08x}", crc32c(format!("{} {at} {manifest_number}", keys.folder()).as_bytes()))
+    }
+
     /// The problem and its remedies, for the operator.
-    pub fn describe(self, keys: &PartitionKeys) -> String {
-        let command =
-            |at: Offset| format!("`millstream bucket continue {} --at {at}`", keys.folder());
+    pub(super) fn describe(self, keys: &PartitionKeys, manifest_number: Option<u64>) -> String {
+        let command = |at: Offset| {
+            let code = manifest_number.map(|number| Self::code(keys, at, number));
+            let option = code.map(|code| format!(" --conflict {code}")).unwrap_or_default();
+            format!("`millstream bucket continue {} --at {at}{option}`", keys.folder())
+        };
         match self {
             Self::Behind { from, end } => format!(
                 "the leader's log lacks or contradicts the offsets from {from} to {end} in the \
@@ -40,6 +52,12 @@ impl TierConflict {
                  stop: check remote.log.storage.url on this broker. To go on without earlier \
                  records, run {}",
                 command(start)
+            ),
+            Self::Unproven { from } => format!(
+                "the last uploaded batch is missing or damaged in the bucket or in the leader's \
+                 log, so the two cannot be compared, and uploads stop. Put the last segment's \
+                 objects back. To upload the leader's records again instead, run {}",
+                command(from)
             ),
             Self::Taken { end } => format!(
                 "another leader has claimed the manifest, so this broker stops uploading. If that \

@@ -4,14 +4,14 @@
 use std::fs;
 use std::path::PathBuf;
 
-use millstream_testing::command::millstream;
+use millstream_testing::command::{finish, millstream};
 use millstream_testing::folder::{Folder, content};
 use millstream_testing::waiting::eventually;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use super::ownership::claim;
-use super::{Restore, Tiered, assert_refuses_writes, options, start_in, uploaded};
+use super::ownership::{claim, wait_for_rounds};
+use super::{MEBIBYTE, Restore, Tiered, assert_refuses_writes, options, start_in, uploaded};
 
 pub(super) fn root(it: &Tiered) -> PathBuf {
     it.bucket.path().join("root")
@@ -149,12 +149,59 @@ fn an_old_disk_wins_on_an_operators_word_and_the_newer_records_can_be_downloaded
 }
 
 #[test]
+fn an_old_disk_keeps_the_records_that_it_took_while_the_bucket_was_away() {
+    let mut it = uploaded(1024);
+    let disk = it.copy_disk();
+    upload_one(&mut it);
+    it.node.stop();
+    let away = it.bucket.path().join("away");
+    fs::rename(root(&it), &away).unwrap();
+    it.node = start_in(disk, &root(&it));
+    let own = format!("{:01023}\n", 77).repeat(2);
+    it.node.produce(&["t"], own.as_bytes());
+    it.written.replace_range(1024.., &own);
+    it.node.stop();
+    fs::rename(away, root(&it)).unwrap();
+    it.node.restart();
+    claim(&it);
+    it.wait_for_log("the offsets from 1 to 2 in the bucket, so the partition takes no writes");
+    run_logged_command(&it);
+    it.upload_all();
+    it.assert_reads_from(0, &[]);
+}
+
+#[test]
+fn a_moved_disk_goes_on_once_its_records_are_found_in_the_bucket() {
+    let mut it = uploaded(1024);
+    it.set(&["local.retention.bytes=-2"]);
+    it.write(3 * MEBIBYTE);
+    it.wait_for_offset("last_uploaded_offset", 2000);
+    it.node.stop();
+    it.node = start_in(it.copy_stopped_disk(), &root(&it));
+    let metas = Vec::from_iter(it.objects(".meta").into_iter().map(|it| (fs::read(&it), it)));
+    for (_, meta) in &metas {
+        fs::remove_file(meta).unwrap();
+    }
+    claim(&it);
+    it.wait_for_log("so the two cannot be compared");
+    for (bytes, meta) in metas {
+        fs::write(meta, bytes.unwrap()).unwrap();
+    }
+    it.set(&["local.retention.bytes=0"]);
+    it.upload_all();
+    it.assert_reads_from(0, &[]);
+}
+
+#[test]
 fn deleting_a_topic_on_an_old_disk_leaves_its_objects() {
     let mut it = uploaded(1024);
     let disk = it.copy_disk();
     go_back_to(&mut it, disk);
     it.node.run(&["topics", "delete", "t", "--yes"]);
-    it.wait_for_log("is not emptied now");
+    it.wait_for_log("so it is not emptied");
+    wait_for_rounds(&it);
+    it.node.restart();
+    (0..3).for_each(|_| wait_for_rounds(&it));
     assert_eq!(it.objects(".log").len(), 2);
 }
 
@@ -184,6 +231,25 @@ fn the_uploads_of_a_copy_do_not_replace_the_records_of_the_original() {
 }
 
 #[test]
+fn a_running_owner_is_continued_only_at_a_conflict_that_it_reports() {
+    let mut it = uploaded(2048);
+    let manifest = it.objects("manifest").remove(0);
+    let folder = manifest.parent().unwrap().strip_prefix(root(&it)).unwrap().to_str().unwrap();
+    let arguments = ["continue", folder, "--at", "1", "--execute"];
+    for more in [&[][..], &["--conflict", "00000000"]] {
+        let mut command = millstream(&["bucket"]);
+        command.args(arguments).args(more).args(options(&root(&it)));
+        let refusal = command.output().unwrap();
+        let said = String::from_utf8_lossy(&refusal.stderr);
+        assert!(!refusal.status.success() && said.contains("so nothing was changed"), "{said}");
+    }
+    upload_one(&mut it);
+    it.assert_reads_from(0, &[]);
+    it.node.stop();
+    on_bucket(&it, &arguments);
+}
+
+#[test]
 fn a_mistyped_prefix_gets_no_segment() {
     let mut it = uploaded(1024);
     restart_on(&mut it, "toor");
@@ -203,6 +269,50 @@ fn a_topic_that_has_deleted_records_can_become_tiered() {
     it.node.run(&["topics", "trim", "u", "--before", "1", "--execute"]);
     it.node.run(&["configs", "set", "--topic", "u", "remote.storage.enable=true"]);
     eventually(|| it.objects("manifest").len(), |count| *count == 2);
+}
+
+#[test]
+fn a_trimmed_topic_becomes_tiered_across_a_restart_without_the_bucket() {
+    let mut it = uploaded(1024);
+    it.node.run(&["topics", "create", "u", "--partitions", "1"]);
+    it.node.produce(&["u"], b"deleted\nkept\n");
+    it.node.run(&["topics", "trim", "u", "--before", "1", "--execute"]);
+    let away = it.bucket.path().join("away");
+    fs::rename(root(&it), &away).unwrap();
+    let settings = ["remote.storage.enable=true", "local.retention.bytes=0"];
+    it.node.run(&[&["configs", "set", "--topic", "u"][..], &settings].concat());
+    it.node.restart();
+    fs::rename(away, root(&it)).unwrap();
+    it.node.run(&["configs", "set", "--all-brokers", "remote.log.upload.interval.max.ms=1"]);
+    let partition = || {
+        let described = finish(it.node.command(&["topics", "describe", "u", "--json"]), b"");
+        serde_json::from_slice::<Value>(&described.stdout).unwrap()["partitions"][0].take()
+    };
+    eventually(partition, |partition| partition["local_start_offset"] == 2);
+    assert_eq!(it.node.run(&["consume", "u"]), b"kept\n");
+}
+
+#[test]
+fn a_deleted_topic_can_be_restored_until_its_objects_have_waited() {
+    let mut it = uploaded(1024);
+    it.node.run(&["configs", "set", "--all-brokers", "remote.log.topic.delete.delay.ms=1h"]);
+    it.node.run(&["topics", "create", "a"]);
+    let restore = Restore::of(&it);
+    let plan = eventually(|| restore.report(&[]), |plan| plan["partitions"][0]["topic"] == "a");
+    it.node.run(&["topics", "delete", "t", "--yes"]);
+    it.node.restart();
+    it.node.run(&["topics", "create", "0"]);
+    eventually(|| restore.report(&[]), |plan| plan["partitions"][0]["topic"] == "0");
+    (0..2).for_each(|_| wait_for_rounds(&it));
+    let copy =
+        Restore::of(&it).execute(&["--read-only", "--backup", &plan["backup"].to_string()]).1;
+    assert!(copy.run(&["consume", "t"]) == it.written.as_bytes());
+
+    // A restored cluster still knows of the deletion.
+    it.node.stop();
+    it.node = restore.execute(&[]).1;
+    it.node.run(&["configs", "set", "--all-brokers", "remote.log.topic.delete.delay.ms=0"]);
+    eventually(|| it.objects(".log"), Vec::is_empty);
 }
 
 #[test]
