@@ -82,8 +82,11 @@ pub(super) fn count_switch(
         let count =
             |topic: &str| vec![set(TopicMirror::SWITCHES, counts[topic].saturating_add(more))];
         match mirrored::alter_topics(cluster, topics, ChangeMode::Apply, count) {
-            // An earlier release has no counts, which leaves the order unknown.
-            Err(error) if error.code() == Some(ErrorCode::InvalidConfig) => Ok(()),
+            // An earlier release stores no count. The order is then unknown, so an older count must go.
+            Err(error) if error.code() == Some(ErrorCode::InvalidConfig) => {
+                let removal = |_: &str| vec![(TopicMirror::SWITCHES.to_owned(), None)];
+                mirrored::alter_topics(cluster, topics, ChangeMode::Apply, removal)
+            }
             result => result,
         }
     };

@@ -124,3 +124,36 @@ fn a_copied_acl_is_revoked_with_its_original_until_the_switch_and_local_ones_sta
     revoke("last");
     await_users(&target, &["adopted", "app", "app", "barred", "local"]);
 }
+
+#[test]
+fn a_revocation_opens_no_resource() {
+    let authorizer =
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let open = "allow.everyone.if.no.acl.found=true";
+    let [source, target] = [(); 2].map(|()| {
+        Node::start_with(&[
+            "--set",
+            authorizer,
+            "--set",
+            "super.users=User:ANONYMOUS",
+            "--set",
+            open,
+        ])
+    });
+    let create = |node: &Node, user: &str, rule: &str| {
+        run(node, &format!("acls create --principal {user} --operation read {rule}"))
+    };
+    for topic in ["alone", "t"] {
+        run(&source, &format!("topics create {topic} --partitions 1"));
+    }
+    create(&source, "last", "--topic alone");
+    create(&source, "barred", "--topic t --deny");
+    create(&source, "other", "--topic t --deny");
+    create(&target, "barred", "--topic t");
+    create_mirror(&source, &target, "mirror.acls=true\n");
+    await_users(&target, &["barred", "barred", "last", "other"]);
+    for user in ["last", "barred --deny", "other --deny"] {
+        run(&source, &format!("acls delete --principal {user} --yes"));
+    }
+    await_users(&target, &["barred", "barred", "last"]);
+}

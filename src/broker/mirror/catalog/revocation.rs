@@ -1,7 +1,8 @@
 //! Deletes the copies of the ACLs that the source has revoked, at the end of a round.
 //!
 //! No step may allow more than the source does. Grants therefore go first, and whatever else has
-//! failed. A denial goes only after them, and once its resource has all denials of the source.
+//! failed. A denial goes only after them, and once its resource has all denials of the source
+//! and no grant for that user that the source lacks.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,7 @@ use super::changes::{CHANGE_TIMEOUT, has_acl};
 use crate::acl::{Acl, AclEffect, AclResource};
 use crate::controller::{FollowingAcls, MirrorChange};
 use crate::mirror::rounds::{RoundProgress, SyncFacts, SyncOutput};
-use crate::types::Instant;
+use crate::types::{Instant, Uuid};
 
 const ACLS_PER_CHANGE: usize = 1024;
 
@@ -53,12 +54,21 @@ impl AclRevocation {
 
     fn next_acls(&self, facts: &SyncFacts<'_>, source: &SourceAcls) -> Vec<Acl> {
         let following = FollowingAcls::of(facts.image, facts.mirror);
+        let is_revoked = |id: Uuid, acl: &Acl| following.has(id, acl) && !source.gives(acl);
+        let (mut guarded, mut widened) = (BTreeSet::new(), BTreeSet::new());
+        let stored = facts.image.carried.acls();
+        for (_, acl) in stored.iter().filter(|(id, it)| !is_revoked(*id, it)) {
+            guarded.insert((acl.resource, &acl.name));
+            if acl.effect == AclEffect::Allow && !source.gives(acl) {
+                widened.insert((acl.resource, &acl.name, &*acl.principal));
+            }
+        }
+        // Without its last ACL, a resource may be open to every client.
+        let stays_closed =
+            |acl: &Acl| !facts.allows_without_acl || guarded.contains(&(acl.resource, &acl.name));
         let revoked = |effect| {
-            let following = &following;
-            let all = facts.image.carried.acls().iter();
-            all.filter(move |(id, it)| it.effect == effect && following.has(*id, it))
-                .map(|(_, acl)| acl)
-                .filter(move |it| !source.gives(it))
+            let all = stored.iter().filter(move |(_, it)| it.effect == effect);
+            all.filter(|(id, it)| is_revoked(*id, it) && stays_closed(it)).map(|(_, acl)| acl)
         };
         let grants = Vec::from_iter(revoked(AclEffect::Allow).take(ACLS_PER_CHANGE).cloned());
         if !grants.is_empty() {
@@ -66,7 +76,10 @@ impl AclRevocation {
         }
         let is_safe = |acl: &&Acl| {
             let wanted = source.of(acl.resource, &acl.name);
-            (acl.resource != AclResource::Topic || self.followed_topics.contains(&acl.name))
+            let is_granted = |user: &str| widened.contains(&(acl.resource, &acl.name, user));
+            !is_granted(&acl.principal)
+                && !is_granted("User:*")
+                && (acl.resource != AclResource::Topic || self.followed_topics.contains(&acl.name))
                 && wanted.iter().all(|it| it.effect != AclEffect::Deny || has_acl(facts, it))
         };
         revoked(AclEffect::Deny).filter(is_safe).take(ACLS_PER_CHANGE).cloned().collect()

@@ -168,7 +168,16 @@ impl<W: RoundWork, S: ScriptedSource> RoundFixture<W, S> {
         let source_brokers = &BTreeMap::from([(node, Address::default())]);
         input(
             rounds,
-            &SyncFacts { now: *now, node, image, topics, mirror, any_source, source_brokers },
+            &SyncFacts {
+                now: *now,
+                node,
+                image,
+                topics,
+                mirror,
+                any_source,
+                source_brokers,
+                allows_without_acl: false,
+            },
         );
     }
 

@@ -40,6 +40,8 @@ pub struct SyncFacts<'a> {
     pub any_source: &'a Address,
     /// The brokers in the source's last Metadata response.
     pub source_brokers: &'a BTreeMap<NodeId, Address>,
+    /// `allow.everyone.if.no.acl.found`.
+    pub allows_without_acl: bool,
 }
 
 impl<'a> SyncFacts<'a> {

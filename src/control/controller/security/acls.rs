@@ -70,8 +70,9 @@ pub(super) fn create(
         let is_new = stored.is_none_or(is_copied_acl) && seen.insert(acl);
         results.push(is_new);
         if is_new {
-            store_acl(batch, unused_id(image, prng), acl)?;
+            // Kafka cannot replay a second id for a rule that it has.
             stored.map_or(Ok(()), |id| remove_acl(batch, id))?;
+            store_acl(batch, unused_id(image, prng), acl)?;
         }
     }
     Ok(SecurityAnswer::AclsCreated(results))

@@ -52,6 +52,7 @@ impl<W: RoundWork> RoundHost<W> {
         let view = ctx.view;
         // An answer can arrive while the shard applies the image that deletes the mirror.
         let Some(mirror) = view.settings.mirrors.get(name) else { return };
+        let authorizer = view.settings.security.authorizer.as_ref();
         let facts = SyncFacts {
             now: ctx.now,
             node: view.identity.node,
@@ -60,6 +61,7 @@ impl<W: RoundWork> RoundHost<W> {
             mirror,
             any_source: &ctx.any_source_address(name).unwrap_or_default(),
             source_brokers: ctx.source_brokers(name).expect("a hosted mirror has a link"),
+            allows_without_acl: authorizer.is_some_and(|it| it.policy.allows_without_acl),
         };
         input(rounds, &facts);
         let name = Arc::clone(name);
