@@ -122,13 +122,14 @@ pub(super) fn run(args: &RestoreArgs) -> Result<(), CliError> {
         backup: args.backup,
         offsets,
         is_read_only: args.read_only,
-        regains_replicas: !args.losses.accepts(RestoreLoss::Replicas),
+        regains_replicas: !args.read_only && !args.losses.accepts(RestoreLoss::Replicas),
     };
     let read = || -> Result<RestorePlan, CliError> {
         let plan = RestorePlan::read(&*store, options, super::timestamp::now());
         let mut plan = plan.map_err(CliError::Message)?;
         args.losses.rewind(&mut plan).map_err(CliError::Message)?;
-        if args.execute {
+        // A read-only copy replaces no cluster, so no application loses anything by it.
+        if args.execute && !args.read_only {
             args.losses.check(&plan, args.takes_newest())?;
         }
         Ok(plan)

@@ -99,7 +99,8 @@ pub(super) fn show(
     let rows = Json::list(plan.topics.iter().flat_map(|it| partitions(it, schemas.end())));
     let (number, time) = (plan.backup.number, timestamp::format(plan.backup.written_at));
     let warnings = [warnings(plan), schemas.warnings.clone()].concat();
-    let refusals = args.losses.refusals(plan, args.takes_newest());
+    let mut refusals = args.losses.refusals(plan, args.takes_newest());
+    refusals.retain(|_| !args.read_only);
     if args.json {
         let backups = plan.backups.iter().map(|it| {
             let time = Json::text(timestamp::format(it.written_at));

@@ -24,8 +24,8 @@ use crate::disk::Change;
 use crate::import::commit;
 use crate::log::RetentionLimits;
 use crate::metadata::{
-    Broker, DirectoryState, Image, JournalEntry, MetadataRecord, OFFSETS_TOPIC, PartitionState,
-    SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, Topic, resource_type,
+    Broker, DirectoryState, IN_SYNC_MIN_SETTING, Image, JournalEntry, MetadataRecord,
+    OFFSETS_TOPIC, PartitionState, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, Topic, resource_type,
 };
 use crate::prng::Prng;
 use crate::store::{META_PROPERTIES, MetaProperties};
@@ -423,6 +423,10 @@ impl RestorePlan {
             let factor = restored.replication_factor;
             if self.regains_replicas && factor > 1 {
                 records.push(MetadataRecord::former_replicas(topic.id, Some(factor)));
+            }
+            if !self.regains_replicas && topic.settings.contains_key(IN_SYNC_MIN_SETTING) {
+                let (kind, name) = (resource_type::TOPIC, IN_SYNC_MIN_SETTING);
+                records.push(MetadataRecord::setting(kind, &topic.name, name, Some("1")));
             }
             let keeping = KEEPING.iter().filter(|_| restored.replaced_settings.is_some());
             records.extend(keeping.map(|(name, value)| {

@@ -130,7 +130,7 @@ impl Tiering {
 
     /// The next request for the controller.
     pub(super) fn next_swap(&mut self) -> Option<BucketSwap> {
-        self.ownership.swaps.pop()
+        self.ownership.swaps.pop_front()
     }
 
     fn next_number(&mut self) -> u64 {

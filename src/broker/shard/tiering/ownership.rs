@@ -1,5 +1,7 @@
 //! Hosts the machines that decide whether this cluster owns its prefix.
 
+use std::collections::VecDeque;
+
 use super::backups::has_or_had;
 use super::{Recipient, TieringHost};
 use crate::config::{BucketLocation, TierMode, asks_for_tiering};
@@ -41,7 +43,7 @@ pub(super) struct Ownership {
     /// The doubt that needs an operator, with its remedy.
     pub(super) obstacle: Option<String>,
     /// Requests for the shard to pass to the controller.
-    pub(super) swaps: Vec<BucketSwap>,
+    pub(super) swaps: VecDeque<BucketSwap>,
 }
 
 impl Ownership {
@@ -299,7 +301,7 @@ impl TieringHost<'_> {
     pub(super) fn swap(&mut self, name: String, value: String) {
         let expected = self.view.image.bucket_setting(&name).map(str::to_owned);
         if self.view.is_running() {
-            self.tiering.ownership.swaps.push(BucketSwap { name, expected, value });
+            self.tiering.ownership.swaps.push_back(BucketSwap { name, expected, value });
         }
     }
 }

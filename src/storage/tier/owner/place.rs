@@ -5,6 +5,8 @@ use core::fmt;
 use crate::config::Endpoint;
 use crate::record::crc32c;
 
+const LOOPBACK: u64 = 0;
+
 /// Where a broker runs. A copy of the files has another directory. A clone of the block device has
 /// the same one, but it runs on another host, or beside the original under another path and port.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -20,7 +22,9 @@ pub struct BrokerPlace {
 
 impl BrokerPlace {
     pub fn new(born: u64, inode: u64, path: &[u8], advertised: &Endpoint) -> Self {
-        let [path, host] = [path, advertised.host.as_bytes()].map(|text| crc32c(text).into());
+        let is_local = matches!(&*advertised.host, "localhost" | "127.0.0.1");
+        let host = if is_local { LOOPBACK } else { crc32c(advertised.host.as_bytes()).into() };
+        let path = crc32c(path).into();
         Self { born, inode, path, host, port: advertised.port.into() }
     }
 
@@ -31,9 +35,11 @@ impl BrokerPlace {
             true => self.born == earlier.born,
             false => self.inode == earlier.inode,
         };
+        // A broker leaves the loopback address when it grows into a cluster.
+        let is_same_host = self.host == earlier.host;
         is_same_directory
-            && self.host == earlier.host
-            && (self.path == earlier.path || self.port == earlier.port)
+            && (self.path == earlier.path && (is_same_host || earlier.host == LOOPBACK)
+                || self.port == earlier.port && is_same_host)
     }
 
     pub fn parse(text: &str) -> Option<Self> {

@@ -304,4 +304,6 @@ fn a_place_is_a_directory_at_an_address() {
     ] {
         assert_eq!(now.continues(earlier), continues, "{case}");
     }
+    let local = place(5, 7, "/data", "localhost", 9092);
+    assert!(earlier.continues(local) && !local.continues(earlier));
 }
