@@ -1,19 +1,20 @@
 //! Stores what a decision means for the bucket, together with that decision. Brokers can then act on
 //! it however late they reach the bucket, and whoever leads by then.
 
-use crate::config::{TIERED_TOPIC, asks_for_tiering};
+use crate::config::{BrokerSettings, TIERED_TOPIC, TopicSettings, asks_for_tiering};
 use crate::metadata::{
     BUCKET_DELETED, BUCKET_OWNER, BucketDeletion, Image, MetadataRecord, Topic, newly_tiered_name,
     resource_type,
 };
 
 /// Puts the verdicts before `records`, so that no broker sees a change without its verdict.
-pub(super) fn prepend(image: &Image, records: &mut Vec<MetadataRecord>) {
+pub(super) fn prepend(image: &Image, settings: &BrokerSettings, records: &mut Vec<MetadataRecord>) {
     let mut verdicts = Vec::new();
     for record in &*records {
         match record {
             MetadataRecord::TopicRemoval { id } => {
-                verdicts.extend(image.topic(*id).into_iter().flat_map(|it| of_deletion(image, it)));
+                let topic = image.topic(*id).into_iter();
+                verdicts.extend(topic.flat_map(|it| of_deletion(image, settings, it)));
             }
             MetadataRecord::Setting {
                 resource_type: resource_type::TOPIC,
@@ -39,11 +40,16 @@ fn names_of(topic: &Topic) -> impl Iterator<Item = String> {
     topic.states().map(|(id, _)| newly_tiered_name(id))
 }
 
-fn of_deletion(image: &Image, topic: &Topic) -> Vec<MetadataRecord> {
+fn of_deletion(image: &Image, settings: &BrokerSettings, topic: &Topic) -> Vec<MetadataRecord> {
     let stored = names_of(topic).filter(|name| image.bucket_setting(name).is_some());
     let mut records = Vec::from_iter(stored.map(|it| MetadataRecord::bucket_setting_removal(&it)));
     // A topic keeps the setting when tiering is turned off.
-    if topic.settings.contains_key(TIERED_TOPIC) && image.bucket_setting(BUCKET_OWNER).is_some() {
+    let is_tiered = || {
+        TopicSettings::resolve(&topic.settings, settings).is_ok_and(|it| it.tiering.mode.is_on())
+    };
+    if image.bucket_setting(BUCKET_OWNER).is_some()
+        && (topic.settings.contains_key(TIERED_TOPIC) || is_tiered())
+    {
         let name = format!("{BUCKET_DELETED}{}", topic.id);
         records.push(MetadataRecord::bucket_setting(&name, BucketDeletion::Undated.to_string()));
     }

@@ -244,7 +244,7 @@ impl Batch {
 
 pub fn decide(image: &Image, policy: &Policy<'_>, prng: &mut Prng, command: &Command) -> Decision {
     let mut decision = dispatch(image, policy, prng, command);
-    bucket_verdicts::prepend(image, &mut decision.records);
+    bucket_verdicts::prepend(image, policy.settings, &mut decision.records);
     decision
 }
 
