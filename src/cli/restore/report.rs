@@ -98,9 +98,11 @@ pub(super) fn show(
 ) -> Result<(), CliError> {
     let rows = Json::list(plan.topics.iter().flat_map(|it| partitions(it, schemas.end())));
     let (number, time) = (plan.backup.number, timestamp::format(plan.backup.written_at));
-    let warnings = [warnings(plan), schemas.warnings.clone()].concat();
+    let mut warnings = [warnings(plan), schemas.warnings.clone()].concat();
     let mut refusals = args.losses.refusals(plan, args.takes_newest());
-    refusals.retain(|_| !args.read_only);
+    if args.read_only {
+        warnings.append(&mut refusals);
+    }
     if args.json {
         let backups = plan.backups.iter().map(|it| {
             let time = Json::text(timestamp::format(it.written_at));

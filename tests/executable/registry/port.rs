@@ -27,6 +27,9 @@ const USERS: &str = "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.
     sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512,OAUTHBEARER
     listener.name.sasl_plaintext.plain.sasl.jaas.config=PlainLoginModule required user_ann=\"a:1\";
     listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config=OAuthBearerLoginModule required;
+    listener.name.sasl_plaintext.oauthbearer.sasl.server.callback.handler.class=\
+        org.apache.kafka.common.security.oauthbearer.internals.unsecured.\
+        OAuthBearerUnsecuredValidatorCallbackHandler
     super.users=User:ANONYMOUS
     audit.log.file=audit.log
     connection.failed.authentication.delay.ms=0";

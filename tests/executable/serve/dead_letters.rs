@@ -214,7 +214,8 @@ fn keep_copies_from_other_readers(node: &mut Node) {
 fn reach_another_broker(node: &mut Node) {
     let [first, second] = [free_address(), free_address()];
     node.stop();
-    node.restart_with(&words(&format!("{SMALL} --cluster --controller-listen {first}")));
+    let open = "--set security.downgrade.enable=true";
+    node.restart_with(&words(&format!("{SMALL} {open} --cluster --controller-listen {first}")));
     let join = format!("{SMALL} --node-id 2 --join {first} --controller-listen {second}");
     let _other = Node::start_with(&words(&join));
     run(node, "configs set --group g errors.deadletterqueue.topic.name=dlq.far");

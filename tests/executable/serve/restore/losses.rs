@@ -23,7 +23,6 @@ fn groups_whose_results_may_be_lost_need_a_choice() {
             &[][..],
             "may be lost: job, reader. These topics do not get all their records back: totals.",
         ),
-        (&["--read-only"], "may be lost: job, reader."),
         (&["--accept-loss", "group-offsets,replicas"], "may be lost: job, reader."),
         (&["--rewind", "job"], "may be lost: reader."),
         (&["--rewind", "jbo", "--accept-loss", "results"], "no offsets of this group"),
@@ -32,6 +31,8 @@ fn groups_whose_results_may_be_lost_need_a_choice() {
         assert!(said.contains(words), "{options:?}: {said}");
     }
     assert!(!restore.folder.has("data") && it.objects("restored").is_empty());
+    let copy = restore.report(&["--read-only"]);
+    assert!(copy["refusals"] == json!([]) && copy["warnings"].to_string().contains("job, reader"));
     let all = restore.report(&["--rewind", "*"]);
     assert_eq!([&all["rewound_groups"], &all["refusals"]], [&json!(["job", "reader"]), &json!([])]);
 
