@@ -47,7 +47,6 @@ pub(crate) fn cluster_catchers(bug: Bug) -> &'static [&'static str] {
         // Startup usually notices that a power cut has undone commits.
         Bug::CommitWithoutSync => &["recovery", "complete"],
         Bug::KeepWaitingProducers => &["replicated", "acknowledged"],
-        Bug::ReviveRemovedReplica => &["recovery", "equal", "complete"],
         Bug::RelayOnlyRecords => &["healed"],
         Bug::NeverBeginAnew | Bug::ForgetInSyncRetry | Bug::NeverShrink => &["healed"],
         Bug::RefuseSequenceBehindRetry => &["retriable", "duplicates", "order"],

@@ -47,6 +47,7 @@ fn is_for_unit_tests(bug: &Bug) -> bool {
         Bug::DecideBeforeCommit,
         Bug::ForgetLeftPartition,
         Bug::RefuseWhileDeposed,
+        Bug::ReviveRemovedReplica,
         Bug::ShortenBeforeCommit,
         Bug::SortCarriedFirst,
     ];
