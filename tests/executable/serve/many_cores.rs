@@ -156,7 +156,8 @@ fn a_batch_above_the_memory_of_a_core_is_not_damage() {
     assert_eq!(eventually(figures, |(bytes, damage)| *bytes > 24e6 || *damage > 0.0).1, 0.0);
 }
 
-/// With an odd number of cores, each has partitions of both leaders.
+/// With an odd number of cores, each has partitions of both leaders. Reports about a slow disk would
+/// take a ninth connection.
 #[test]
 fn eleven_cores_replicate_over_eight_connections() {
     let controller = free_address();
@@ -168,7 +169,7 @@ fn eleven_cores_replicate_over_eight_connections() {
         let options = format!(
             "--cores 11 -smemory.bytes=256MiB -score.balancing.enable=false -snode.id={index} -sprocess.roles={roles} \
              -scontroller.quorum.voters=0@{controller} -scontroller.listener.names=CONTROLLER \
-             -smin.insync.replicas=2 --set listeners=PLAINTEXT://{}{listener}",
+             -sreplica.slow.give.way.enable=false -smin.insync.replicas=2 --set listeners=PLAINTEXT://{}{listener}",
             free_address()
         );
         begun(&folders[index], &Vec::from_iter(options.split(' ')), &[])
