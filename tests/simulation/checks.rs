@@ -65,7 +65,7 @@ fn fixed_plans((kind, count): (RunKind, usize)) -> impl Iterator<Item = Plan> {
 
 fn missing_counts(totals: &Totals) -> Vec<String> {
     // A run that ends early checks less, so none is required to.
-    let required = totals.counters.iter().filter(|(name, _)| !name.contains("runs that ended"));
+    let required = totals.counters.iter().filter(|(name, _)| !name.contains("a snapshot could"));
     let zeros = required.filter(|(_, count)| **count == 0);
     let mut complaints: Vec<_> = zeros.map(|it| format!("nothing counts as {:?}", it.0)).collect();
     let [cuts, in_commit] =
