@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use super::lane::{CommitLane, Lack, LaneIndex};
+use super::lane::{Lack, Lane, LaneIndex};
 use super::reading::FirstRecordSearch;
 use super::table::{Claim, Unsettled};
 use super::{
@@ -179,7 +179,7 @@ impl Store {
 
     /// Sets the interval of the checks for hung disks. Used to simulate them in little time.
     pub fn set_stall_interval(&mut self, interval: Duration) {
-        self.committer.set_stall_interval(interval);
+        self.lanes.set_stall_interval(interval);
     }
 
     /// Puts the store in cluster mode: partitions added from now on are followers until
@@ -279,12 +279,12 @@ impl Store {
 
     /// Whether appends wait for the memory of the tails.
     pub fn lacks_memory(&self) -> bool {
-        self.committer.lanes().iter().any(|lane| lane.admission().lack() == Some(Lack::Memory))
+        self.lanes.iter().any(|lane| lane.admission().lack() == Some(Lack::Memory))
     }
 
     /// Whether the store can accept appends.
     pub fn is_open(&self) -> bool {
-        self.committer.lanes().are_ready()
+        self.lanes.are_ready()
     }
 
     /// Whether startup found all records that this shard's partitions had acknowledged from disk.
@@ -292,79 +292,83 @@ impl Store {
         !self.may_have_lost
     }
 
-    /// The log that has the partition's entries.
+    /// The lane that has the partition's entries.
     #[inline]
-    pub(super) fn lane_of(&self, slot: u32) -> &CommitLane {
-        &self.committer.lanes()[self.table[slot].lane()]
+    pub(super) fn lane_of(&self, slot: u32) -> &Lane {
+        &self.lanes[self.table[slot].lane()]
     }
 
     /// The write-ahead log in the first log directory.
     pub fn wal(&self) -> &Wal {
-        self.committer.lanes()[LaneIndex::FIRST].wal()
+        self.lanes[LaneIndex::FIRST].wal()
     }
 
     #[inline]
     pub fn has_several_lanes(&self) -> bool {
-        self.committer.lanes().are_several()
+        self.lanes.are_several()
     }
 
     /// All write-ahead logs of this shard, starting with that in the first log directory.
     pub fn wals(&self) -> impl Iterator<Item = &Wal> {
-        self.committer.lanes().iter().map(CommitLane::wal)
+        self.lanes.iter().map(Lane::wal)
     }
 
     /// The id and the last durable entry of the log whose commit has been in flight for the longest
     /// time. It stays the same while a disk stalls.
     pub fn commit_progress(&self) -> (u64, Lsn) {
-        self.committer.lanes().commit_progress()
+        self.lanes.commit_progress()
     }
 
     /// Keeps the claims of previous runs on the lanes of offline directories.
     pub fn inherit_claims(&mut self, claims: Vec<LaneClaim>) {
-        self.committer.inherit_claims(claims);
+        self.lanes.inherit_claims(claims);
     }
 
     /// Passes each disk's device number and this shard's work on it to `gauge`, and follows the
     /// answer.
     pub fn pace_disks(&mut self, now: Instant, gauge: &mut dyn FnMut(u64, &DiskWork) -> DiskPace) {
         if self.is_recovered {
-            self.committer.pace_disks(now, &self.directories, gauge);
+            self.lanes.iter_mut().for_each(|lane| lane.pace_disk(now, &self.directories, gauge));
         }
     }
 
     /// Returns `None` if the directory's write-ahead log is on another disk.
     pub fn disk_pace(&self, directory: &LogDirectory) -> Option<DiskPace> {
-        self.committer.disk_pace(directory.index, &self.directories)
+        Some(self.lanes[self.lanes.beside(directory.index, &self.directories)?].budget().pace())
     }
 
     pub fn has_disk_shortage(&self) -> bool {
-        self.committer.has_disk_shortage()
+        self.lanes.open().any(|lane| lane.budget().pace().wants_few_logs)
     }
 
     /// Slows compaction, scrubbing and moves down to a floor until `until`.
     pub fn yield_until(&mut self, until: Instant) {
-        self.committer.yield_until(until);
+        for scheduler in self.lanes.iter_mut().map(|lane| lane.budget_mut().scheduler_mut()) {
+            scheduler.yields_until = scheduler.yields_until.max(until);
+        }
     }
 
     #[inline]
     pub fn is_yielding(&self, now: Instant) -> bool {
-        self.committer.lanes().is_yielding(now)
+        now < self.lanes[LaneIndex::FIRST].budget().scheduler().yields_until
     }
 
     /// Sets the generation of the oldest write-ahead log file with metadata entries that are not in
     /// a metadata snapshot yet.
     pub fn set_metadata_generation(&mut self, generation: Option<u64>) {
-        self.committer.set_metadata_generation(generation, &mut self.out);
+        self.lanes[LaneIndex::FIRST].set_metadata_generation(generation);
     }
 
     /// Whether a commit is in flight on a device that has space for it.
     pub fn awaits_disk(&self) -> bool {
-        self.committer.awaits_disk() && !self.has_full_directory()
+        self.lanes.awaits_disk() && !self.has_full_directory()
     }
 
     /// Returns the number of appends that are not yet durable, and the number that wait for room.
     pub fn waiting_appends(&self) -> (usize, usize) {
-        self.committer.waiting_appends()
+        let pending = |lane: &Lane| lane.log().waiting_count() + lane.rounds().waiting();
+        let queued = |lane: &Lane| lane.admission().len();
+        (self.lanes.iter().map(pending).sum(), self.lanes.iter().map(queued).sum())
     }
 
     /// The log directories that can be used.
@@ -395,7 +399,8 @@ impl Store {
     /// log to it.
     pub fn refusing_directories(&self, now: Instant) -> impl Iterator<Item = Uuid> {
         let refuses = move |it: &DirectorySpace<'_>| {
-            it.is_full || self.committer.is_full_for(it.directory.index, now)
+            let lane = self.lanes.of_directory(it.directory.index);
+            it.is_full || self.lanes[lane].log().is_full(now) || self.lanes.claim_lacks_space(lane)
         };
         self.directories().filter(refuses).map(|it| it.directory.id)
     }
@@ -481,7 +486,7 @@ impl Store {
 
     /// The least disk space for the write-ahead logs.
     pub fn logs_bytes_min(&self) -> u64 {
-        self.config.wal.bytes_min() * self.committer.lanes().len() as u64
+        self.config.wal.bytes_min() * self.lanes.len() as u64
     }
 
     pub fn logs_target_bytes(&self) -> u64 {
@@ -489,11 +494,11 @@ impl Store {
     }
 
     pub fn resize_logs(&mut self, target: u64, checkpoint_bytes_max: u64) -> u64 {
-        let Self { committer, config, table, out, .. } = self;
+        let Self { lanes, config, table, out, .. } = self;
         config.wal.bytes_max = target;
         config.checkpoint_bytes = checkpoint_bytes_max.min(target / CHECKPOINTS_PER_LOG);
-        let each = (target / committer.lanes().len() as u64).max(config.wal.bytes_min());
-        target + committer.resize_logs(each, table, out)
+        let each = (target / lanes.len() as u64).max(config.wal.bytes_min());
+        target + lanes.resize(each, table, out)
     }
 
     /// The memory for a compaction's keys of a shard that neither lends nor borrows.

@@ -2,9 +2,7 @@
 //! is acknowledged when its commit is durable, or earlier with `ack.durability=memory`.
 
 use super::append::AppendClass;
-use super::lane::{
-    Commit, CommitLane, Committer, Lack, LaneIndex, PendingBatch, Queued, ReserveKind,
-};
+use super::lane::{Commit, Lack, Lane, LaneIndex, PendingBatch, Queued, ReserveKind, is_bulk};
 use super::table::Claim;
 use super::{AppendError, Appended, Batch, Outcome, Owner, Reply, Store, StoreEvent, copies};
 use crate::io::{FreeSpace, MemoryRange};
@@ -12,7 +10,7 @@ use crate::partition::{CopyMode, Marker, ProducerBatch};
 use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, Batches, HEADER_BYTES, is_producer_reset, producer_reset};
 use crate::types::{LeaderEpoch, Now, Offset, Timestamp, TopicPartition};
-use crate::wal::Logged;
+use crate::wal::{EntryKind, Logged};
 
 /// Allowance for the entry headers, blocks and chunks that appends need beyond their own bytes.
 const ROOM_SLACK_BYTES: usize = 64 << 10;
@@ -203,7 +201,7 @@ impl Store {
         led_in: Option<LeaderEpoch>,
         now: Now,
     ) -> Result<(), AppendError> {
-        let is_bulk = Committer::is_bulk(batches.len(), response_bytes, &self.config);
+        let is_bulk = is_bulk(batches.len(), response_bytes, &self.config);
         let mut after = self.table[slot].end().offset;
         let (mut position, mut rest) = (0, None);
         for fetched in Batches::new(batches) {
@@ -273,7 +271,7 @@ impl Store {
             let is_durable = appended.base_offset < partition.durable_end().offset;
             assert!(is_durable || may_be_early, "what is acknowledged at once is on disk");
         } else if matches!(outcome, Outcome::NoRoom)
-            && self.committer.refuses_waiting(&self.table[slot])
+            && self.lanes.refuses_waiting(&self.table[slot])
         {
             if matches!(class, AppendClass::Ordinary) {
                 self.table[slot].producers.refused(batch.header, now);
@@ -308,10 +306,10 @@ impl Store {
             return Outcome::Answered(Err(error));
         }
         let lane = partition.lane();
-        if self.committer.lanes()[lane].admission().has_queued() {
+        if self.lanes[lane].admission().has_queued() {
             // Wait behind the queued appends. They may include this producer's earlier batches, so
             // checking the sequence number now could report a false gap.
-            self.committer.wait_for(lane, Lack::Commit, 0, &mut self.out);
+            self.lanes[lane].wait_for(Lack::Commit, 0, &mut self.out);
             return Outcome::NoRoom;
         }
         if self.holds_back(slot) {
@@ -334,19 +332,21 @@ impl Store {
             return self.append_to_full_device(class, slot, batch, reply, now);
         }
         let mut is_beside_stall = false;
-        if self.committer.lanes().are_several() && !planted(Bug::StalledLaneTakesMemory) {
+        if self.lanes.are_several() && !planted(Bug::StalledLaneTakesMemory) {
             if !self.tails.take_share(slot, bytes, &mut self.table) {
-                self.committer.wait_for(lane, Lack::Checkpoint, 0, &mut self.out);
+                self.lanes[lane].wait_for(Lack::Checkpoint, 0, &mut self.out);
                 return Outcome::NoRoom;
             }
-            is_beside_stall = self.committer.lanes().iter().any(CommitLane::is_stalled);
+            is_beside_stall = self.lanes.iter().any(Lane::is_stalled);
         }
         let is_bulk = class.is_bulk();
-        let Self { config, directories, tails, table, out, .. } = self;
-        let defers = self.committer.defers(slot, batch.header, is_bulk, config, directories, table);
+        let Self { config, directories, lanes, tails, table, out, .. } = self;
+        let lane = &mut lanes[lane];
+        let defers =
+            lane.defers((slot, &mut table[slot]), batch.header, is_bulk, config, directories);
         // A hung lane may have exceeded its share by a batch. The others still get theirs.
         let make_memory = |table: &mut _| tails.make_memory(slot, bytes, table) || is_beside_stall;
-        if !self.committer.admit((slot, bytes), defers, make_memory, directories, table, out) {
+        if !lane.admit((slot, bytes), defers, make_memory, directories, table, out) {
             return Outcome::NoRoom;
         }
         self.append_in_room(class, slot, batch, reply, defers, now)
@@ -357,7 +357,9 @@ impl Store {
     pub(super) fn refuses(&mut self, slot: u32, bytes: usize) -> bool {
         let partition = &self.table[slot];
         let (directory, lane) = (partition.log.log_directory().index, partition.lane());
-        self.directories.is_full(directory) || self.committer.refuses_bytes(lane, bytes)
+        self.directories.is_full(directory)
+            || self.lanes.claim_lacks_space(lane)
+            || self.lanes[lane].refuses_bytes(bytes)
     }
 
     #[cold]
@@ -375,7 +377,7 @@ impl Store {
     }
 
     fn holds_back(&self, slot: u32) -> bool {
-        self.committer.holds_back(slot, &self.config, &self.directories, &self.table)
+        self.lane_of(slot).holds_back(slot, &self.config, &self.directories, &self.table)
             && !self.is_stopping
     }
 
@@ -396,9 +398,9 @@ impl Store {
             _ => partition.prepare(batch.header, batch.log_append_time),
         };
         let (head, unreserved) = (prepared.header.encode(), partition.log.unreserved_bytes());
-        let checkpoint_until = self.lane_of(slot).checkpointer().ran_until(now.instant);
-        let mut writer = self.committer.writer(partition.lane(), defers);
-        writer.log_append(slot, &prepared, (&head, batch.body), &mut self.table);
+        let lane = &mut self.lanes[partition.lane()];
+        let checkpoint_until = lane.checkpoints().ran_until(now.instant);
+        lane.append(slot, &prepared, (&head, batch.body), defers, &mut self.table);
         let (table, out) = (&mut self.table, &mut self.out);
         self.tails.append(slot, &prepared, (&head, batch.body), now, table, out);
         let partition = &self.table[slot];
@@ -418,10 +420,11 @@ impl Store {
         let answer = reply.filter(|_| !early).map(|reply| (reply, appended));
         let (place, bytes) = (prepared.place, prepared.header.total_bytes());
         let is_maintained = partition.settings.cleanup.compact || self.moves.involves(partition.id);
-        writer.count_batch(bytes, is_maintained, bytes >= self.config.sync_bytes);
+        lane.budget_mut().count_batch(bytes, is_maintained, bytes >= self.config.sync_bytes);
         let (append, stored) =
             (PendingBatch { place, bytes, end, answer }, (&prepared.header, batch.body));
-        writer.await_durable((slot, partition), append, Some(stored), early.then_some(now.instant));
+        let early_at = early.then_some(now.instant);
+        lane.await_durable((slot, partition), append, Some(stored), defers, early_at);
         self.out.figures_mut().appended_bytes += bytes as u64;
         self.table.count_usage(slot, bytes as u64);
         if early {
@@ -458,10 +461,9 @@ impl Store {
             return self.acknowledge(slot, reply, appended);
         }
         let answer = reply.map(|reply| (reply, appended));
-        let append = PendingBatch { place: end.place, bytes: 0, end, answer };
-        let defers = self.committer.is_deferring(slot);
-        let writer = self.committer.writer(partition.lane(), defers);
-        writer.await_durable((slot, partition), append, None, None);
+        let lane = &mut self.lanes[partition.lane()];
+        let (append, defers) = (PendingBatch::without_bytes(end, answer), lane.rounds().has(slot));
+        lane.await_durable((slot, partition), append, None, defers, None);
         Outcome::Pending
     }
 
@@ -475,10 +477,10 @@ impl Store {
         reply: Option<Reply>,
         now: Now,
     ) -> Outcome {
-        let Self { directories, tails, table, out, .. } = self;
+        let Self { directories, tails, table, .. } = self;
         let (header, bytes, lane) = (batch.header, batch.header.total_bytes(), table[slot].lane());
         let make_memory = |table: &mut _| tails.make_memory(slot, bytes, table);
-        let reserve = self.committer.choose_reserve(class, slot, header, make_memory, table, out);
+        let reserve = self.lanes[lane].choose_reserve(class, slot, header, make_memory, table);
         let borrows = reserve == Some(ReserveKind::Device);
         if reserve.is_none()
             || borrows && !directories.lend_reserve(slot, &table[slot].log, bytes as u64)
@@ -490,16 +492,16 @@ impl Store {
                     reply.is_some_and(Reply::is_leader_only);
             }
             if !self.directories.space_of(partition.log.log_directory()).is_full() {
-                self.committer.refused_batch(lane, now.instant);
+                self.lanes[lane].refused_batch(now.instant);
             }
             return Outcome::Answered(Err(AppendError::StorageFull));
         }
         // Proceed even if no memory can be freed. A transaction must be able to end, and on a full
         // device checkpoints may never free memory.
         self.tails.make_memory(slot, bytes, &mut self.table);
-        let defers = self.committer.is_deferring(slot);
+        let defers = self.lanes[lane].rounds().has(slot);
         if !defers {
-            self.committer.use_reserve(lane, bytes);
+            self.lanes[lane].use_reserve(bytes);
         }
         let outcome = self.append_in_room(class, slot, batch, reply, defers, now);
         let log = &mut self.table[slot].log;
@@ -512,7 +514,7 @@ impl Store {
 
     /// Acknowledges the appends that a log's latest commit made durable, and makes them visible.
     pub(super) fn wal_committed(&mut self, lane: LaneIndex, now: Now) {
-        while let Some(commit) = self.committer.next_durable(lane) {
+        while let Some(commit) = self.lanes[lane].next_durable() {
             let Commit { slot, end, answer, releases, .. } = commit;
             let partition = &mut self.table[slot];
             let is_online = self.directories.is_online(partition.log.log_directory());
@@ -525,8 +527,7 @@ impl Store {
             self.watermarks.show(slot, &mut self.table, &mut self.out);
             if let Some((reply, mut appended)) = answer {
                 appended.at.1 = now.instant;
-                appended.checkpoint_until =
-                    self.committer.lanes()[lane].checkpointer().ran_until(now.instant);
+                appended.checkpoint_until = self.lanes[lane].checkpoints().ran_until(now.instant);
                 if let Outcome::Answered(answer) = self.acknowledge(slot, Some(reply), appended) {
                     self.out.events().push(StoreEvent::Appended(reply, answer));
                 }
@@ -556,18 +557,23 @@ impl Store {
         let slot = self.slot(queued.id);
         let lane = slot.map_or(LaneIndex::FIRST, |slot| self.table[slot].lane());
         // The next retry refuses an append that would wait for a hung disk.
-        let is_held_back = slot.is_some_and(|it| {
-            self.holds_back(it) && !self.committer.refuses_waiting(&self.table[it])
-        });
-        self.committer.enqueue(lane, queued, is_held_back);
+        let is_held_back = slot
+            .is_some_and(|it| self.holds_back(it) && !self.lanes.refuses_waiting(&self.table[it]));
+        self.lanes[lane].admission_mut().enqueue(queued, is_held_back);
+    }
+
+    /// Refuses a partition's queued appends, which belong to a leadership that has ended.
+    pub(super) fn refuse_queued(&mut self, slot: u32, now: Now) {
+        let admission = self.lanes[self.table[slot].lane()].admission_mut();
+        admission.refuse(slot, now, &mut self.table, &mut self.out);
     }
 
     /// Runs a lane's queued appends until room runs out.
     pub(super) fn retry_appends(&mut self, lane: LaneIndex, now: Now) {
-        if !self.committer.lanes()[lane].admission().has_queued() && !self.has_room_again(lane) {
+        if !self.lanes[lane].admission().has_queued() && !self.has_room_again(lane) {
             return;
         }
-        let mut queued = self.committer.begin_retry(lane);
+        let mut queued = self.lanes[lane].admission_mut().begin_retry();
         while let Some(next) = queued.pop_front() {
             let Queued { header, body, log_append_time, reply, .. } = &next;
             let batch = Batch { header, body, log_append_time: *log_append_time };
@@ -587,7 +593,7 @@ impl Store {
                 }
                 Outcome::Pending => {}
                 Outcome::NoRoom if slot.is_some_and(|it| self.holds_back(it)) => {
-                    self.committer.enqueue(lane, next, true);
+                    self.lanes[lane].admission_mut().enqueue(next, true);
                 }
                 Outcome::NoRoom => {
                     queued.push_front(next);
@@ -595,7 +601,7 @@ impl Store {
                 }
             }
         }
-        self.committer.end_retry(lane, queued, &mut self.out);
+        self.lanes[lane].admission_mut().end_retry(queued, &mut self.out);
     }
 
     /// Whether a request with appends totalling `bytes` may proceed: its appends have room, will be
@@ -608,7 +614,7 @@ impl Store {
     ///
     /// With several lanes no request is deferred, because it may be for a lane that has room.
     pub fn has_room(&mut self, bytes: usize) -> bool {
-        let lanes = self.committer.lanes();
+        let lanes = &self.lanes;
         if lanes.are_several() || lanes[LaneIndex::FIRST].admission().has_queued() {
             return true;
         }
@@ -616,21 +622,21 @@ impl Store {
         // wait for room one by one.
         let bytes = (bytes + ROOM_SLACK_BYTES).min(self.tails.chunks().bytes_max() / 2);
         let make_memory = || self.tails.make_free(bytes, &mut self.table);
-        let lack = self.committer.lacks(LaneIndex::FIRST, bytes, make_memory, &self.directories);
-        self.committer.admit_request(lack, bytes, &mut self.out)
+        let lack = self.lanes.lacks(LaneIndex::FIRST, bytes, make_memory, &self.directories);
+        self.lanes[LaneIndex::FIRST].admit_request(lack, bytes, &mut self.out)
     }
 
     /// Whether waiting appends are worth retrying now.
     fn has_room_again(&mut self, lane: LaneIndex) -> bool {
         let bytes =
-            self.committer.retry_bytes(lane, &self.config).min(self.tails.chunks().bytes_max() / 2);
+            self.lanes[lane].retry_bytes(&self.config).min(self.tails.chunks().bytes_max() / 2);
         let make_memory = || self.tails.make_free(bytes, &mut self.table);
-        let lack = self.committer.lacks(lane, bytes, make_memory, &self.directories);
+        let lack = self.lanes.lacks(lane, bytes, make_memory, &self.directories);
         if let Some(lack) = lack
-            && Some(lack) > self.committer.lanes()[lane].admission().lack()
+            && Some(lack) > self.lanes[lane].admission().lack()
         {
             // The shortage that appends waited for is resolved, but a more serious one remains.
-            self.committer.wait_for(lane, lack, 0, &mut self.out);
+            self.lanes[lane].wait_for(lack, 0, &mut self.out);
         }
         lack.is_none()
     }
@@ -638,7 +644,7 @@ impl Store {
     /// Whether the first write-ahead log has room for a metadata entry of `bytes`. If not, retry in
     /// a later event loop turn.
     pub fn has_metadata_room(&mut self, bytes: usize) -> bool {
-        self.committer.has_urgent_room(LaneIndex::FIRST, bytes, &self.directories, &mut self.out)
+        self.lanes[LaneIndex::FIRST].has_urgent_room(bytes, &self.directories, &mut self.out)
     }
 
     /// Logs a metadata entry, which belongs to no partition. It is durable when
@@ -648,6 +654,6 @@ impl Store {
     ///
     /// If there is no room.
     pub fn log_metadata(&mut self, entry: &[u8]) -> Logged {
-        self.committer.log_metadata(entry)
+        self.lanes[LaneIndex::FIRST].log_entry(EntryKind::Metadata, entry)
     }
 }

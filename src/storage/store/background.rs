@@ -26,23 +26,18 @@ impl Store {
                 JobOutput::Damaged(id, start) => self.scrubber.check_next(id, start),
                 JobOutput::Repaired(id) => self.compactor.retry_compaction_of(id),
                 JobOutput::Copied(slot) => {
-                    let Self { committer, moves, directories, table, out, .. } = self;
-                    let is_durable = committer.has_durable_entries(slot, table);
+                    let Self { lanes, moves, directories, table, out, .. } = self;
+                    let is_durable = lanes[table[slot].lane()].has_durable_entries(slot, table);
                     if moves.copied(is_durable, table, out)
-                        && committer.leave_lane(slot, directories, table, out)
+                        && lanes.leave_lane(slot, directories, table, out)
                     {
                         moves.state_logged(table);
                     }
                 }
-                JobOutput::ReleaseAppends => self.committer.release_appends(),
+                JobOutput::ReleaseAppends => self.lanes.release_appends(),
                 JobOutput::MoveEnded(slot) => {
-                    self.committer.move_ended();
-                    self.committer.settle_lane(
-                        slot,
-                        self.is_stopping,
-                        &mut self.table,
-                        &mut self.out,
-                    );
+                    self.lanes.move_ended();
+                    self.lanes.settle_lane(slot, self.is_stopping, &mut self.table);
                 }
                 JobOutput::RemoveDirectory { index, parent, name }
                     if self.directories.is_online(self.directories.place(index)) =>
@@ -114,7 +109,7 @@ impl Store {
     /// the write-ahead log lacks room for that; the caller tries again later.
     pub fn seal_log(&mut self, slot: u32) {
         if !self.table[slot].log.is_sealing()
-            && self.committer.may_end_active(slot, &mut self.table)
+            && self.lanes[self.table[slot].lane()].may_end_active(slot, &mut self.table)
         {
             self.directories.end_active(slot, &mut self.table, &mut self.out);
             // Sealing may have copied the segment's partial last block into the write-ahead log.
@@ -125,7 +120,7 @@ impl Store {
 
     pub(super) fn continue_sealing(&mut self) {
         if self.removals.is_sealing() && !self.is_stopping {
-            let is_deferring = |slot| self.committer.is_deferring(slot);
+            let is_deferring = |slot| self.lanes.iter().any(|lane| lane.rounds().has(slot));
             self.removals.continue_sealing(is_deferring, &mut self.table, &mut self.out);
             self.route_jobs();
         }
@@ -163,7 +158,9 @@ impl Store {
 
     fn expire(&mut self, slot: u32, expired: &Expired) {
         // If the write-ahead log has no room to seal the active segment, the next check retries.
-        if expired.with_active && !self.committer.may_end_active(slot, &mut self.table) {
+        if expired.with_active
+            && !self.lanes[self.table[slot].lane()].may_end_active(slot, &mut self.table)
+        {
             return;
         }
         let moved = self.move_log_start(slot, expired.start_offset, None);
@@ -175,8 +172,8 @@ impl Store {
     /// Logs a new log start offset. Returns `false` if that is not possible now.
     fn move_log_start(&mut self, slot: u32, start: Offset, reply: Option<Reply>) -> bool {
         let Self { directories, table, out, .. } = self;
-        let Some(lsn) = self.committer.log_start_offset(slot, start, directories, table, out)
-        else {
+        let lane = &mut self.lanes[table[slot].lane()];
+        let Some(lsn) = lane.log_start_offset(slot, start, directories, table, out) else {
             return false;
         };
         self.deletions.logged(slot, start, lsn, reply, &mut self.table);
@@ -196,7 +193,7 @@ impl Store {
     ) -> Result<Deletion, DeleteError> {
         let partition = &self.table[slot];
         let visible = partition.high_watermark().offset;
-        let known = if self.committer.is_deferring(slot) {
+        let known = if self.lane_of(slot).rounds().has(slot) {
             partition.durable_end().offset.min(visible)
         } else {
             visible
@@ -238,7 +235,9 @@ impl Store {
         self.moves.share_with(others.moves);
         self.compactor.share_with(others.compactions);
         // Scrubs are not counted: most shards run one, within a rate of their own.
-        self.committer.share_floors(others.moves + others.compactions);
+        for lane in self.lanes.iter_mut() {
+            lane.budget_mut().scheduler_mut().other_jobs = others.moves + others.compactions;
+        }
     }
 
     /// Continues the current compaction, or looks for the next one.
@@ -333,7 +332,7 @@ impl Store {
     pub fn truncate(&mut self, slot: u32, offset: Offset, now: Now) {
         self.truncations.truncate(slot, offset, &mut self.table);
         self.watermarks.refuse_unreplicated(slot..=slot, AppendError::NotHere, &mut self.out);
-        self.committer.refuse_queued(slot, now, &mut self.table, &mut self.out);
+        self.refuse_queued(slot, now);
     }
 
     /// Removes all records and restarts the log at `start`, which may be any offset. Completes like
@@ -364,7 +363,7 @@ impl Store {
     /// Serves a truncation's next need. Returns `false` once the truncation waits or has ended.
     fn step_truncation(&mut self, slot: u32, now: Now) -> bool {
         let durable = self.lane_of(slot).wal().durable_lsn();
-        let durable = self.committer.is_committed(slot, &self.table).then_some(durable);
+        let durable = self.lane_of(slot).is_committed(slot).then_some(durable);
         match self.truncations.advance(slot, durable, &mut self.table, &mut self.out) {
             Some(TruncationWant::Segments) => {
                 self.moves.interrupt_move(slot, &mut self.table, &mut self.out);
@@ -377,13 +376,13 @@ impl Store {
                 false
             }
             Some(TruncationWant::LogEntry(bytes)) => {
-                let has_room =
-                    self.committer.has_state_room(slot, bytes, &self.table, &mut self.out);
+                let has_room = self.lanes[self.table[slot].lane()].has_state_room(bytes);
                 if has_room {
                     let Self { table, out, .. } = self;
                     let kind =
                         self.truncations.apply(slot, now, self.tails.chunks_mut(), table, out);
-                    let lsn = self.committer.log_state(slot, kind, &mut self.table);
+                    let lsn =
+                        self.lanes[self.table[slot].lane()].log_state(slot, kind, &mut self.table);
                     self.truncations.logged(slot, lsn);
                 }
                 has_room

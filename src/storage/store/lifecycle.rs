@@ -18,7 +18,7 @@ impl Store {
     /// While set, the opened store takes no space in advance in the first log directory. A start on a
     /// full device sets it until every shard has a log.
     pub fn set_frugal(&mut self, is_frugal: bool) {
-        self.committer.set_frugal(is_frugal);
+        self.lanes[LaneIndex::FIRST].wal_mut().set_frugal(is_frugal);
         self.directories.set_frugal(is_frugal);
     }
 
@@ -28,7 +28,7 @@ impl Store {
     ///
     /// A partition cannot be served.
     pub fn recover(&mut self, recovery: &mut Recovery) -> Result<(), RecoveryFault> {
-        self.committer.set_earlier_bytes(recovery.earlier_bytes());
+        self.lanes[LaneIndex::FIRST].wal_mut().set_earlier_bytes(recovery.earlier_bytes());
         while let Some(partition) = recovery.advance(&self.directories, &mut self.out) {
             self.add(partition);
         }
@@ -76,7 +76,7 @@ impl Store {
     /// Makes room for [`Store::recovered`], which must follow at once if this returns `true`. Each
     /// interrupted start adds a fence for each core and disk.
     pub fn has_room_for_fences(&mut self, count: usize) -> bool {
-        self.committer.prepare_opening(count, &mut self.out)
+        self.lanes.prepare_opening(count, &mut self.out)
     }
 
     /// Ends the recovery. Begins the new write-ahead log with the `fences`: for each earlier
@@ -84,8 +84,8 @@ impl Store {
     pub fn recovered(&mut self, fences: &[(u64, Lsn)]) {
         assert!(self.is_open() && !self.is_recovered);
         self.is_recovered = true;
-        self.committer.recovered(fences, &self.directories, &mut self.table);
-        self.tails.share_among(self.committer.lanes().len());
+        self.lanes.recovered(fences, &self.directories, &mut self.table);
+        self.tails.share_among(self.lanes.len());
     }
 
     /// Creates an empty log for a partition.
@@ -111,11 +111,11 @@ impl Store {
         let space = self.directories.space_of(partition.log.log_directory());
         space.reserved(0, partition.log.unreserved_bytes());
         let lane = match self.is_recovered {
-            true => self.committer.lanes().of_directory(partition.log.log_directory().index),
+            true => self.lanes.of_directory(partition.log.log_directory().index),
             false => LaneIndex::FIRST,
         };
         let slot = self.table.insert(partition, lane);
-        self.committer.forget_record(slot);
+        self.lanes.forget_record(slot);
         self.tails.recount(lane);
         self.tails.note_full_chunks(slot, 0, &self.table);
         slot
@@ -155,7 +155,7 @@ impl Store {
     /// Fails the waiting appends of a partition and wakes its waiting fetches.
     pub fn dismiss_clients(&mut self, slot: u32, now: Now) {
         self.watermarks.refuse_unreplicated(slot..=slot, AppendError::NotHere, &mut self.out);
-        self.committer.refuse_queued(slot, now, &mut self.table, &mut self.out);
+        self.refuse_queued(slot, now);
         self.watermarks.wake_all(slot, &mut self.table, &mut self.out);
     }
 
@@ -184,10 +184,10 @@ impl Store {
         if self.roles.is_member() {
             // Refuse the queued appends now. If the partition were assigned to this node again,
             // they would otherwise be appended to the new replica.
-            self.committer.refuse_queued(slot, now, &mut self.table, &mut self.out);
+            self.refuse_queued(slot, now);
         }
         self.retire(slot);
-        self.committer.forget_record(slot);
+        self.lanes.forget_record(slot);
         self.removals.close(slot, self.lane_of(slot).wal().last_lsn(), is_stray);
         self.continue_removals();
         self.continue_checkpoint(now);
@@ -201,7 +201,7 @@ impl Store {
         let error = if self.is_online(slot) { AppendError::NotHere } else { AppendError::Offline };
         self.watermarks.refuse_unreplicated(slot..=slot, error, &mut self.out);
         self.truncations.forget(slot, &mut self.table);
-        self.committer.retire(slot, error, &mut self.table, &mut self.out);
+        self.lanes[self.table[slot].lane()].retire(slot, error, &mut self.table, &mut self.out);
         self.compactor.forget_compaction_of(id);
         self.want_move(id, None);
     }
@@ -221,9 +221,9 @@ impl Store {
     pub(super) fn continue_removals(&mut self) {
         let mut unchecked = self.removals.closing_count();
         while unchecked > 0 {
-            let Self { committer, removals, table, out, .. } = self;
+            let Self { lanes, removals, table, out, .. } = self;
             let let_go =
-                |slot: u32, lsn, out: &mut _| committer.let_go(slot, table[slot].lane(), lsn, out);
+                |slot: u32, lsn, out: &mut _| lanes[table[slot].lane()].let_go(slot, lsn, out);
             let closed = removals.next_closed(&mut unchecked, let_go, table, out);
             let Some((slot, is_stray)) = closed else { return };
             let partition = self.drop_partition(slot);
@@ -280,8 +280,8 @@ impl Store {
     }
 
     fn take_offline(&mut self, index: usize) {
-        self.committer.close_lane(index, &mut self.out);
-        self.committer.plan_lanes(&self.config, &self.directories, &mut self.out);
+        self.lanes.close(index, &mut self.out);
+        self.lanes.plan(&self.config, &self.directories, &mut self.out);
         self.moves.give_move_up_to(index, &mut self.table, &mut self.out);
         self.route_jobs();
         let mut inside = self.table.listed_in(|place| place.index == index);
@@ -308,7 +308,7 @@ impl Store {
     /// flight.
     pub(super) fn continue_offline(&mut self) {
         let is_closed = |(slot, lsn): &(u32, Lsn)| {
-            self.lane_of(*slot).has_settled(*lsn) && !self.table.awaits_disk(*slot, &self.out)
+            self.lane_of(*slot).log().has_settled(*lsn) && !self.table.awaits_disk(*slot, &self.out)
         };
         if !self.offline.closing().is_empty() && self.offline.closing().iter().all(is_closed) {
             self.offline.keep_closed(&mut self.table);
@@ -330,7 +330,7 @@ impl Store {
             self.offline.completed(token, result, self.is_recovered, &mut self.out)?
         {
             for slot in slots {
-                self.committer.forget_record(slot);
+                self.lanes.forget_record(slot);
                 self.drop_partition(slot);
                 // The next checkpoint gives up the logs that only this partition needed.
                 self.out.want_checkpoint();
@@ -349,7 +349,7 @@ impl Store {
         // partition that is added later, so a claim cannot stand for them.
         !self.is_stopping
             && is_free_to_leave(partition)
-            && self.committer.may_depart(partition)
+            && self.lanes.may_depart(partition)
             && self.directories.all_have_room(directory_bit(log.log_directory()), None)
             && self.directories.is_online(log.log_directory())
             && !self.moves.involves(id)
@@ -372,7 +372,7 @@ impl Store {
         let id = self.table[slot].id;
         // A scrub holds no claim: its task outlives a removal, and then applies to the same id.
         !self.table.awaits_disk(slot, &self.out)
-            && self.committer.is_committed(slot, &self.table)
+            && self.lane_of(slot).is_committed(slot)
             && !self.lane_of(slot).admission().has_queued_for(id)
             && !self.table[slot].has_claim(Claim::LogStart)
             && !self.reading.has(slot)
@@ -387,7 +387,7 @@ impl Store {
     pub fn give_away(&mut self, slot: u32, target: ShardId) -> TransferredPartition {
         assert!(self.may_transfer(slot) && self.is_at_rest(slot));
         self.reading.unload_segments(slot, &mut self.table);
-        self.committer.depart(slot, &self.table[slot], target);
+        self.lanes.depart(slot, &self.table[slot], target);
         self.table.unlist(slot);
         let (id, partition) = (self.table[slot].id, self.table.remove(slot));
         self.compactor.forget_compaction_of(id);
@@ -405,12 +405,7 @@ impl Store {
     /// Sets `room` aside until [`Store::take_over`]. Returns `false` if this store cannot spare it.
     pub fn expect_partitions(&mut self, room: TransferRoom, now: Instant) -> bool {
         let has_room = !self.is_stopping
-            && self.committer.takes_arrivals(
-                room.directories,
-                now,
-                &self.config,
-                &self.directories,
-            )
+            && self.lanes.takes_arrivals(room.directories, now, &self.config, &self.directories)
             && self.directories.all_have_room(room.directories, Some(room.unreserved_bytes))
             && self.tails.reserve(room.tail_bytes, &mut self.table);
         if has_room {
@@ -430,7 +425,7 @@ impl Store {
             let id = partition.id;
             self.tails.chunks_mut().count(partition.log.tail_bytes());
             let slot = self.insert(partition);
-            self.committer.arrive(slot, source, &mut self.table, &mut self.out);
+            self.lanes.arrive(slot, source, &mut self.table, &mut self.out);
             self.table.replace_usage(slot, usage_bytes);
             self.watermarks.restore(slot, answers);
             unscrubbed.into_iter().for_each(|offset| self.scrubber.check_last(id, offset));
@@ -448,6 +443,6 @@ impl Store {
 
     /// Handles the [`StoreEvent::TransferDurable`] from the shard `target`.
     pub fn forget_departure(&mut self, id: TopicPartition, target: ShardId) {
-        self.committer.forget_departure(id, target, self.is_stopping, &mut self.out);
+        self.lanes.forget_departure(id, target, self.is_stopping);
     }
 }

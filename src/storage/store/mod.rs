@@ -27,6 +27,7 @@ mod figures;
 mod gauge;
 mod jobs;
 mod lane;
+mod lanes;
 mod layout;
 mod lifecycle;
 mod meta_properties;
@@ -54,7 +55,8 @@ use self::jobs::retention::Retention;
 use self::jobs::scrubbing::Scrubber;
 use self::jobs::transfers::Transfers;
 use self::jobs::truncation::Truncations;
-use self::lane::{Committer, Lack, LaneIndex};
+use self::lane::{Lack, Lane, LaneIndex};
+use self::lanes::Lanes;
 use self::output::Outputs;
 use self::reading::Reading;
 use self::roles::Roles;
@@ -153,7 +155,7 @@ pub struct Store {
     table: PartitionTable,
     out: Outputs,
     tails: Tails,
-    committer: Committer,
+    lanes: Lanes,
     directories: Directories,
     offline: Offline,
     watermarks: Watermarks,
@@ -179,7 +181,7 @@ impl Store {
     pub fn new(config: StoreConfig) -> Self {
         Self {
             tails: Tails::new(config.tail_bytes_max),
-            committer: Committer::new(&config),
+            lanes: Lanes::new(&config),
             moves: Moves::new(config.wal_id),
             config,
             table: PartitionTable::default(),
@@ -207,7 +209,7 @@ impl Store {
     pub fn open(&mut self, now: Now, directories: Vec<LogDirectory>) {
         self.retention.begin(now.instant, self.config.retention_interval);
         self.compactor.begin(now.instant);
-        self.committer.create_first_lane(&mut self.out);
+        self.lanes[LaneIndex::FIRST].wal_mut().create(&mut LaneIndex::FIRST.queue(&mut self.out));
         self.directories.open(directories, now.instant, &self.config, &mut self.out);
     }
 
@@ -216,13 +218,13 @@ impl Store {
     pub fn stop(&mut self, now: Now) {
         self.is_stopping = true;
         self.watermarks.refuse_unreplicated(0..=u32::MAX, AppendError::Stopping, &mut self.out);
-        self.committer.release_appends();
+        self.lanes.release_appends();
         self.continue_checkpoint(now);
     }
 
     /// When [`Store::tick`] has something to do.
     pub fn deadline(&self) -> Option<Instant> {
-        let checkpoint = self.committer.upkeep_deadline(&self.config, &self.table);
+        let checkpoint = self.lanes.upkeep_deadline(&self.config, &self.table);
         let checkpoint = checkpoint.filter(|_| self.is_recovered);
         // No move begins while a directory is being removed. A timer is not needed meanwhile,
         // because the removal's disk result resumes the moves.
@@ -230,12 +232,8 @@ impl Store {
         let compaction = self.compactor.deadline(&self.config.compaction);
         let cleanup = [self.retention.deadline(), compaction, moves].into_iter().flatten().min();
         let cleanup = cleanup.filter(|_| self.is_recovered && !self.is_stopping);
-        let deadlines =
-            [checkpoint, self.directories.deadline(), cleanup, self.committer.lanes().deadline()];
-        let earliest = deadlines.into_iter().flatten().min();
-        self.committer
-            .round_deadline()
-            .map_or(earliest, |due| earliest.into_iter().chain([due]).min())
+        let deadlines = [checkpoint, self.directories.deadline(), cleanup, self.lanes.deadline()];
+        deadlines.into_iter().flatten().min()
     }
 
     /// Runs the work that is due, and retries appends that waited for room.
@@ -248,7 +246,7 @@ impl Store {
             self.continue_truncations(now);
         }
         self.continue_sealing();
-        if self.committer.lanes().are_several() {
+        if self.lanes.are_several() {
             self.tick_other_lanes(now);
         }
         self.tick_lane(LaneIndex::FIRST, now);
@@ -256,10 +254,10 @@ impl Store {
 
     #[inline(never)]
     fn tick_other_lanes(&mut self, now: Now) {
-        let Self { committer, directories, table, out, .. } = self;
-        committer.settle_lanes(self.is_stopping, table, out);
-        committer.check_stalls(now.instant, self.moves.holds_back(), directories, table, out);
-        committer.lanes().other_indexes().for_each(|lane| self.tick_lane(lane, now));
+        let Self { lanes, directories, table, out, .. } = self;
+        lanes.settle_lanes(self.is_stopping, table);
+        lanes.check_stalls(now.instant, self.moves.holds_back(), directories, table, out);
+        lanes.other_indexes().for_each(|lane| self.tick_lane(lane, now));
     }
 
     /// Ends an event loop turn by committing all of the turn's write-ahead log entries together.
@@ -267,21 +265,23 @@ impl Store {
     pub fn end_turn(&mut self, now: Now) {
         // An append may have run out of room since the last tick and requested a checkpoint.
         self.continue_checkpoint(now);
-        if self.committer.has_deferred() {
+        if self.lanes.has_deferred() {
             self.continue_rounds(now);
         }
         // A commit that has begun leaves room in the next, which rounds get before new appends.
-        if self.committer.begin_commits(now, self.is_stopping, &mut self.out)
-            && self.committer.has_deferred()
+        if self.lanes.begin_commits(now, self.is_stopping, &mut self.out)
+            && self.lanes.has_deferred()
         {
             self.continue_rounds(now);
         }
-        self.committer.tick_schedulers(now.instant, self.is_stopping, &self.config);
+        for lane in self.lanes.iter_mut() {
+            lane.end_turn(now.instant, self.is_stopping, &self.config);
+        }
     }
 
     fn continue_rounds(&mut self, now: Now) {
-        let Self { committer, config, directories, table, out, .. } = self;
-        committer.continue_rounds(now.instant, self.is_stopping, config, directories, table, out);
+        let Self { lanes, config, directories, table, out, .. } = self;
+        lanes.continue_rounds(now.instant, self.is_stopping, config, directories, table, out);
         // A busy partition is without deferred batches only just after its round.
         self.continue_checkpoint(now);
     }
@@ -291,9 +291,9 @@ impl Store {
     pub fn take_requests(&mut self, ready: &mut Vec<DiskRequest>) {
         if !self.out.requests().is_empty() {
             let Self { directories, table, out, .. } = self;
-            self.committer.sort_requests(self.moves.target(), ready, directories, table, out);
+            self.lanes.sort_requests(self.moves.target(), ready, directories, table, out);
         }
-        if self.committer.lanes().holds_requests() {
+        if self.lanes.holds_requests() {
             self.release_requests(ready);
         }
     }
@@ -306,7 +306,7 @@ impl Store {
         };
         let has_urgent =
             !self.truncations.is_empty() || self.moves.holds_back() || !leaving.is_empty();
-        self.committer.release_requests(has_urgent.then_some(is_urgent), ready);
+        self.lanes.release_requests(has_urgent.then_some(is_urgent), ready);
     }
 
     /// Handles the result of a disk request.
@@ -321,12 +321,12 @@ impl Store {
         result: DiskResult,
         now: Now,
     ) -> Result<(), StoreFault> {
-        if self.committer.lanes().are_several()
-            && let Some(lane) = self.committer.disk_responded(owner, &self.table)
+        if self.lanes.are_several()
+            && let Some(lane) = self.lanes.disk_responded(owner, &self.table)
         {
             self.tails.lane_progressed(lane);
         }
-        if self.committer.continue_write(owner, token, result.is_ok()) {
+        if self.lanes.continue_write(owner, token, result.is_ok()) {
             return Ok(());
         }
         self.take_answer(owner, token, result, now).map_err(|fault| match fault {
@@ -371,24 +371,24 @@ impl Store {
         result: DiskResult,
         now: Now,
     ) -> Result<(), StoreFault> {
-        let directory = self.committer.lanes()[index].directory();
-        if self.committer.lanes()[index].is_closed() {
+        let directory = self.lanes[index].log().directory();
+        if self.lanes[index].log().is_closed() {
             return Ok(());
         }
-        match self.committer.wal_completed(index, token, result, now.instant, &mut self.out) {
+        match self.lanes[index].completed(token, result, now.instant, &mut self.out) {
             Ok(false) => {}
             Ok(true) => {
                 self.wal_committed(index, now);
-                let durable = self.committer.lanes()[index].wal().durable_lsn();
+                let durable = self.lanes[index].wal().durable_lsn();
                 self.deletions.committed(index, durable, &mut self.table, &mut self.out);
                 self.continue_leaving();
             }
             Err(error) if index == LaneIndex::FIRST => return Err(StoreFault::Wal(error)),
             Err(error) => return self.directory_failed(directory, error),
         }
-        if self.committer.check_space(index) {
+        if self.lanes[index].check_space() {
             let (space, mut queue) = self.directories.space(directory, &mut self.out);
-            if !space.give_back(&mut queue) && self.committer.lanes()[index].wal().is_homeless() {
+            if !space.give_back(&mut queue) && self.lanes[index].wal().is_homeless() {
                 return Err(StoreFault::Wal(DiskError::Full));
             }
             self.continue_removals();
@@ -403,7 +403,8 @@ impl Store {
         result: DiskResult,
     ) -> Result<(), StoreFault> {
         self.table.request_completed(Owner::Log(slot));
-        self.committer.count_request(&self.table[slot], token);
+        let partition = &self.table[slot];
+        self.lanes[partition.lane()].budget_mut().count_request(partition, token);
         if self.is_online(slot)
             && let Err(DirectoryFault(index, error)) =
                 self.directories.log_completed(slot, token, result, &mut self.table, &mut self.out)
@@ -431,9 +432,10 @@ impl Store {
             Err(error) => return self.directory_failed(index, error),
         };
         if !self.directories.is_full(index) {
-            self.committer.space_seen(index);
+            let own = self.lanes.iter_mut().find(|lane| lane.log().directory() == index);
+            own.into_iter().for_each(Lane::space_seen);
         }
-        self.committer.plan_lanes(&self.config, &self.directories, &mut self.out);
+        self.lanes.plan(&self.config, &self.directories, &mut self.out);
         if may_have_space {
             self.space_is_back(index);
         }
@@ -444,7 +446,10 @@ impl Store {
     fn space_is_back(&mut self, index: usize) {
         self.truncations.retry();
         self.directories.retry_starved(index, &mut self.table, &mut self.out);
-        self.committer.lane_has_space(index, self.directories.spare_bytes(index), &mut self.out);
+        let lane = self.lanes.of_directory(index);
+        if self.lanes[lane].log().directory() == index {
+            self.lanes[lane].space_is_back(self.directories.spare_bytes(index), &mut self.out);
+        }
         if index == FIRST {
             self.offline.retry();
             self.next_archive();
@@ -459,27 +464,23 @@ impl Store {
 
     #[inline]
     fn tick_lane(&mut self, lane: LaneIndex, now: Now) {
-        let due = self.committer.checkpoint_deadline(lane, &self.config, &self.table);
+        let due = self.lanes.checkpoint_deadline(lane, &self.config, &self.table);
         if self.speaks_for_all() && due.is_some_and(|due| due <= now.instant) {
-            self.committer.begin_interval(
-                lane,
-                now.instant,
-                self.tails.chunks_mut(),
-                &mut self.table,
-            );
-            if self.committer.has_checkpoint_work(lane, &self.table) {
+            let checkpoints = self.lanes[lane].checkpoints_mut();
+            checkpoints.begin_interval(now.instant, self.tails.chunks_mut(), &mut self.table);
+            if self.lanes.has_checkpoint_work(lane, &self.table) {
                 self.begin_checkpoint(lane, now);
             }
         }
         self.continue_checkpoint_of(lane, now);
-        if self.committer.lanes()[lane].admission().lack().is_some() && !planted(Bug::ForgetRoom) {
+        if self.lanes[lane].admission().lack().is_some() && !planted(Bug::ForgetRoom) {
             self.retry_appends(lane, now);
         }
     }
 
     /// Starts the checkpoints that are needed, and advances the current ones as far as possible.
     fn continue_checkpoint(&mut self, now: Now) {
-        if self.committer.lanes().are_several() {
+        if self.lanes.are_several() {
             self.continue_other_checkpoints(now);
         }
         // The first log comes last, because its final checkpoint waits for the others.
@@ -488,35 +489,30 @@ impl Store {
 
     #[inline(never)]
     fn continue_other_checkpoints(&mut self, now: Now) {
-        self.committer.lanes().other_indexes().for_each(|it| self.continue_checkpoint_of(it, now));
+        self.lanes.other_indexes().for_each(|it| self.continue_checkpoint_of(it, now));
+        self.lanes.stand_in_for_closed();
     }
 
     #[inline]
     fn continue_checkpoint_of(&mut self, lane: LaneIndex, now: Now) {
-        if self.committer.lanes()[lane].checkpointer().is_idle() {
+        if self.lanes[lane].checkpoints().is_idle() {
             let Self { config, table, out, .. } = self;
-            let is_needed =
-                self.committer.needs_checkpoint(lane, self.is_stopping, config, table, out);
+            let is_needed = self.lanes.needs_checkpoint(lane, self.is_stopping, config, table, out);
             if !is_needed || !self.speaks_for_all() {
                 return;
             }
             self.begin_checkpoint(lane, now);
         }
-        self.committer.advance_checkpoint(lane, &self.directories, &mut self.table, &mut self.out);
+        self.lanes.advance_checkpoint(lane, &self.directories, &mut self.table, &mut self.out);
     }
 
     fn begin_checkpoint(&mut self, lane: LaneIndex, now: Now) {
         assert!(self.speaks_for_all(), "a checkpoint speaks for every partition");
         // Appends that a failed lane has lost become durable in an archive.
         if self.is_stopping && !self.offline.is_archiving() {
-            self.committer.close_partitions(
-                lane,
-                &self.directories,
-                &mut self.table,
-                &mut self.out,
-            );
+            self.lanes.close_partitions(lane, &self.directories, &mut self.table, &mut self.out);
         }
-        self.committer.begin_checkpoint(lane, now, &mut self.table, &mut self.out);
+        self.lanes.begin_checkpoint(lane, now, &mut self.table, &mut self.out);
     }
 
     fn checkpoint_completed(
@@ -526,21 +522,14 @@ impl Store {
         result: DiskResult,
         now: Now,
     ) -> Result<(), StoreFault> {
-        let Self { committer, table, out, .. } = self;
-        let (directory, is_first) = (committer.lanes()[lane].directory(), lane == LaneIndex::FIRST);
-        if committer.lanes()[lane].is_closed() {
+        let Self { lanes, table, out, .. } = self;
+        let (directory, is_first) = (lanes[lane].log().directory(), lane == LaneIndex::FIRST);
+        if lanes[lane].log().is_closed() {
             return Ok(());
         }
-        match committer.checkpoint_completed(
-            (lane, token),
-            result,
-            now,
-            self.is_stopping,
-            table,
-            out,
-        ) {
+        match lanes.checkpoint_completed(lane, (token, result), now, self.is_stopping, table, out) {
             Ok(true) => self.checkpoint_durable(lane, now),
-            Ok(false) if !is_first && committer.lanes()[lane].checkpointer().is_refused() => {
+            Ok(false) if !is_first && lanes[lane].checkpoints().is_refused() => {
                 // Retention frees no space on this disk without a checkpoint.
                 let (space, mut queue) = self.directories.space(directory, out);
                 space.give_back(&mut queue);
@@ -554,7 +543,7 @@ impl Store {
 
     fn checkpoint_durable(&mut self, lane: LaneIndex, now: Now) {
         let chunks = self.tails.chunks_mut();
-        if self.committer.lanes()[lane].admission().lack() == Some(Lack::Memory)
+        if self.lanes[lane].admission().lack() == Some(Lack::Memory)
             && !chunks.has_room(chunks.bytes_max() / 2)
         {
             self.tails.relieve(&mut self.table);
@@ -571,7 +560,7 @@ impl Store {
         }
         // A lane with changes has its next checkpoint after the interval anyway.
         if holds_up_compaction && self.table.changed(lane).is_empty() {
-            self.committer.want_checkpoint(lane, &mut self.out);
+            self.lanes[lane].checkpoints_mut().want();
         }
     }
 }

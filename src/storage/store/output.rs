@@ -183,7 +183,7 @@ impl Outputs {
     }
 
     /// Starts the next checkpoint of every lane early. Work that waits for one lane calls
-    /// `Committer::want_checkpoint`, so that a hung disk keeps no other disk busy.
+    /// `Checkpoints::want`, so that a hung disk keeps no other disk busy.
     pub(super) fn want_checkpoint(&mut self) {
         self.wants_checkpoint = true;
     }

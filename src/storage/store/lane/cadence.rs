@@ -3,7 +3,6 @@
 use core::time::Duration;
 use std::collections::VecDeque;
 
-use super::LaneIndex;
 use crate::types::{Instant, Lsn};
 
 /// How long a round gathers batches that were all acknowledged from memory.
@@ -23,7 +22,6 @@ pub(super) struct SyncRound {
 #[derive(Debug, Default)]
 pub(super) struct RoundQueue {
     pub(super) directory: usize,
-    pub(super) lane: LaneIndex,
     /// Set if the directory is not on the lane's disk, whose gauge must then not count its waits.
     pub(super) is_on_other_disk: bool,
     /// The partitions of the next round, in their order of arrival, and their bytes.
@@ -49,8 +47,8 @@ pub(super) struct RoundQueue {
 }
 
 impl RoundQueue {
-    pub(super) fn new((directory, lane): (usize, LaneIndex)) -> Self {
-        Self { directory, lane, ..Self::default() }
+    pub(super) fn new(directory: usize) -> Self {
+        Self { directory, ..Self::default() }
     }
 
     pub(super) fn slots(&self) -> &[u32] {

@@ -3,28 +3,22 @@
 
 use std::collections::VecDeque;
 
-use super::deferred::Deferred;
-use super::meter::LaneMeter;
 use super::pace::Pace;
-use super::scheduler::DiskScheduler;
-use super::{Admission, Checkpointer, Lack, PendingBatch, StallWatch};
+use super::{Lack, PendingBatch};
 use crate::io::{BLOCK_BYTES, DiskError, DiskQueue, DiskResult};
 use crate::log::Place;
-use crate::partition::{LogEnd, Partition, Prepared};
-use crate::planted::{Bug, planted};
-use crate::record::BatchHeader;
+use crate::partition::{LogEnd, Partition};
+use crate::store::AppendError;
 use crate::store::append::PendingAnswer;
 use crate::store::directories::{Directories, FIRST};
 use crate::store::output::Outputs;
-use crate::store::synced::BatchOutline;
 use crate::store::table::{PartitionTable, StoredPartition};
-use crate::store::{AppendError, DiskPace, DiskShortage, StoreConfig};
 use crate::types::{Instant, Lsn};
 use crate::wal::{EntryKind, EntryMeta, LaneClaim, Logged, Urgency, Wal};
 
 /// The room that an append of `bytes` needs in the write-ahead log, including a possible copy of
 /// the segment's partial last block.
-pub(crate) const fn with_carried(bytes: usize) -> usize {
+pub(super) const fn with_carried(bytes: usize) -> usize {
     bytes + 2 * BLOCK_BYTES
 }
 
@@ -42,69 +36,32 @@ pub(crate) struct Commit {
 
 /// One write-ahead log, and the work that waits for it.
 #[derive(Debug)]
-pub(crate) struct CommitLane {
+pub(crate) struct CommitLog {
     wal: Wal,
     /// The index of its log directory.
     directory: usize,
     /// Work that waits for commits, in LSN order.
     commits: VecDeque<Commit>,
     pace: Pace,
-    pub(super) disk_pace: DiskPace,
-    pub(super) meter: LaneMeter,
-    /// Set while batches that are acknowledged from memory come fast enough to fill rounds.
-    pub(super) is_streaming: bool,
-    /// Paces the background requests for the same device.
-    scheduler: DiskScheduler,
     commit_begun: Instant,
     /// Set after the device refused a commit. Appends are refused until it has free space.
     lacks_space: bool,
     /// The log counts as full until this instant, after it had no room for a batch.
     is_full_until: Instant,
-    pub(super) admission: Admission,
-    pub(super) checkpointer: Checkpointer,
-    pub(super) watch: StallWatch,
-    checkpoints: LaneCheckpoints,
     /// Set once the directory has failed, or had no space for the lane.
     is_closed: bool,
 }
 
-/// The checkpoint state of one write-ahead log.
-#[derive(Debug, Default)]
-pub(super) struct LaneCheckpoints {
-    /// The log's written bytes and free bytes when the last checkpoint began.
-    pub(super) written_bytes: u64,
-    free_bytes: u64,
-    /// Partial blocks are copied out of the files before this generation, and never into them. It
-    /// rises only while the reserve is intact, or once those files are freed. Repeated checkpoints
-    /// therefore copy no partition into the reserve twice.
-    pub(super) first_recent_generation: u64,
-    /// The current checkpoint relies on the entries up to this one.
-    pub(super) awaited: Lsn,
-    /// The generation with which replay starts by the checkpoint that is being written.
-    pub(super) next_generation: u64,
-    /// Set if the last checkpoint freed nothing for waiting appends, and the device has no room for
-    /// more files.
-    pub(super) in_vain: bool,
-}
-
-impl CommitLane {
-    pub(super) fn new(wal: Wal, directory: usize, config: &StoreConfig) -> Self {
+impl CommitLog {
+    pub(super) fn new(wal: Wal, directory: usize) -> Self {
         Self {
             wal,
             directory,
             commits: VecDeque::new(),
             pace: Pace::default(),
-            disk_pace: DiskPace::default(),
-            meter: LaneMeter::default(),
-            is_streaming: false,
-            scheduler: DiskScheduler::new(config.background_piece_bytes),
             commit_begun: Instant::new(0),
             lacks_space: false,
             is_full_until: Instant::new(0),
-            admission: Admission::default(),
-            checkpointer: Checkpointer::default(),
-            watch: StallWatch::default(),
-            checkpoints: LaneCheckpoints::default(),
             is_closed: false,
         }
     }
@@ -115,7 +72,7 @@ impl CommitLane {
     }
 
     /// Whether this is a lane whose commit waits for disk space.
-    pub(crate) fn is_stuck(&self) -> bool {
+    pub(super) fn is_stuck(&self) -> bool {
         self.directory != FIRST && !self.is_closed && self.wal.is_refused()
     }
 
@@ -127,7 +84,7 @@ impl CommitLane {
     }
 
     /// Why the log cannot take `bytes` now, if it cannot.
-    pub(crate) fn lacks(&mut self, bytes: usize) -> Option<Lack> {
+    pub(super) fn lacks(&mut self, bytes: usize) -> Option<Lack> {
         let has_room = self.wal.has_room(bytes, Urgency::Ordinary);
         let lack = if self.wal.awaits_commit() { Lack::Commit } else { Lack::Checkpoint };
         (!has_room).then_some(lack)
@@ -142,12 +99,12 @@ impl CommitLane {
     }
 
     #[inline]
-    pub(crate) fn wal(&self) -> &Wal {
+    pub(super) fn wal(&self) -> &Wal {
         &self.wal
     }
 
-    #[cfg(test)]
-    pub(crate) fn wal_mut(&mut self) -> &mut Wal {
+    #[inline]
+    pub(super) fn wal_mut(&mut self) -> &mut Wal {
         &mut self.wal
     }
 
@@ -163,7 +120,6 @@ impl CommitLane {
         if self.wal.is_homeless() && self.directory != FIRST {
             // Nothing is logged yet, so the directory's partitions can use the first log instead.
             self.is_closed = true;
-            self.checkpointer.end();
             return false;
         }
         self.wal.is_homeless() || self.wal.is_refused()
@@ -258,97 +214,35 @@ impl CommitLane {
         self.directory
     }
 
+    #[inline]
     pub(crate) fn is_closed(&self) -> bool {
         self.is_closed
     }
 
-    pub(super) fn lacks_space(&self) -> bool {
+    #[inline]
+    pub(crate) fn lacks_space(&self) -> bool {
         self.lacks_space
     }
 
-    #[inline]
-    pub(crate) fn admission(&self) -> &Admission {
-        &self.admission
-    }
-
-    #[inline]
-    pub(crate) fn checkpointer(&self) -> &Checkpointer {
-        &self.checkpointer
-    }
-
-    /// Whether the lane's disk has stopped responding. Only a shard with several lanes checks that.
-    pub(crate) fn is_stalled(&self) -> bool {
-        self.watch.is_stalled()
-    }
-
-    pub(super) fn commit_begun(&self) -> Instant {
+    pub(crate) fn commit_begun(&self) -> Instant {
         self.commit_begun
     }
 
-    pub(super) fn waiting_count(&self) -> usize {
+    pub(crate) fn waiting_count(&self) -> usize {
         self.commits.len()
     }
 
-    pub(super) fn scheduler(&self) -> &DiskScheduler {
-        &self.scheduler
-    }
-
-    pub(super) fn scheduler_mut(&mut self) -> &mut DiskScheduler {
-        &mut self.scheduler
-    }
-
+    /// Notes a staged entry that no client waits for.
     #[inline]
-    pub(super) fn tick_scheduler(&mut self, now: Instant, is_late: bool) {
-        self.scheduler.tick(now, self.awaits_commit(), is_late || self.is_closed);
+    pub(super) fn unawaited(&mut self, now: Instant) {
+        self.pace.unawaited(now);
     }
 
-    pub(super) fn create(&mut self, queue: &mut DiskQueue<'_>) {
-        self.wal.create(queue);
-    }
-
-    pub(super) fn resize(&mut self, target: u64, queue: &mut DiskQueue<'_>) -> u64 {
-        if self.is_closed { target } else { self.wal.resize(target, queue) }
-    }
-
-    pub(super) fn prepare_opening(&mut self, count: usize, queue: &mut DiskQueue<'_>) -> bool {
-        self.wal.prepare_opening(count, queue)
-    }
-
-    pub(super) fn share_limit(&mut self, lanes: u64) {
-        self.wal.share_limit(lanes);
-    }
-
-    pub(super) fn set_earlier_bytes(&mut self, bytes: u64) {
-        self.wal.set_earlier_bytes(bytes);
-    }
-
-    pub(super) fn follow(&mut self, pace: DiskPace) {
-        let lacks_operations = pace.shortage == DiskShortage::Operations;
-        // A disk that wants few logs without a shortage was short of operations a moment ago.
-        let avoids_bursts =
-            lacks_operations || (pace.shortage == DiskShortage::Nothing && pace.wants_few_logs);
-        self.disk_pace = pace;
-        self.scheduler.allowance = pace.maintenance_bytes_per_second;
-        self.scheduler.saving_gap = lacks_operations.then_some(pace.gap);
-        self.scheduler.avoids_bursts = avoids_bursts;
-        // A burst of zeros stalls a disk that is short of bytes. At the pace that avoids bursts, the log
-        // would be full before its next file had its zeros.
-        self.wal.skip_zeros(avoids_bursts || pace.shortage == DiskShortage::Bytes);
-    }
-
-    pub(super) fn set_frugal(&mut self, is_frugal: bool) {
-        self.wal.set_frugal(is_frugal);
-    }
-
-    /// When the delayed commit is due, or the scheduler has credit for a waiting request.
+    /// When the delayed commit is due. No timer is needed during a commit: its completion starts the
+    /// next one.
     #[inline]
-    pub(super) fn deadline(&self, may_commit: bool) -> Option<Instant> {
-        let scheduler = self.scheduler.deadline(self.awaits_commit());
-        // No timer is needed during a commit: its completion starts the next one.
-        match self.pace.deadline().filter(|_| !self.wal.is_committing() && may_commit) {
-            Some(due) => scheduler.into_iter().chain([due]).min(),
-            None => scheduler,
-        }
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.pace.deadline().filter(|_| !self.wal.is_committing())
     }
 
     /// Commits the staged entries if that is due or urgent. Returns whether a commit has begun.
@@ -359,7 +253,7 @@ impl CommitLane {
         is_urgent: bool,
         queue: &mut DiskQueue<'_>,
     ) -> bool {
-        if !(self.pace.is_due(&self.wal, now) || self.admission.lack().is_some() || is_urgent) {
+        if !(self.pace.is_due(&self.wal, now) || is_urgent) {
             return false;
         }
         let (commits, _) = self.wal.written();
@@ -377,25 +271,19 @@ impl CommitLane {
         &mut self,
         token: u32,
         result: DiskResult,
-        now: Instant,
         queue: &mut DiskQueue<'_>,
     ) -> Result<Option<usize>, DiskError> {
         let bytes = self.wal.committing_bytes();
-        let is_durable = self.wal.completed(token, result, queue)?;
-        if is_durable {
-            self.scheduler.committed(bytes, now);
-        }
-        Ok(is_durable.then_some(bytes))
+        Ok(self.wal.completed(token, result, queue)?.then_some(bytes))
     }
 
     /// Takes no more entries, and fails the appends that waited for a commit.
     pub(super) fn close(&mut self, out: &mut Outputs) {
-        (self.is_closed, self.watch) = (true, StallWatch::default());
-        self.checkpointer.end();
+        self.is_closed = true;
         out.refuse(self.commits.drain(..).filter_map(|commit| commit.answer), AppendError::Offline);
     }
 
-    pub(super) fn is_full(&self, now: Instant) -> bool {
+    pub(crate) fn is_full(&self, now: Instant) -> bool {
         self.lacks_space || now < self.is_full_until
     }
 
@@ -405,13 +293,6 @@ impl CommitLane {
 
     pub(super) fn space_seen(&mut self) {
         self.lacks_space = self.wal.is_refused();
-    }
-
-    /// Retries the work that failed because the device was full.
-    pub(super) fn retry(&mut self, spare_bytes: u64, queue: &mut DiskQueue<'_>) {
-        self.wal.retry_commit(queue);
-        self.wal.retry_files(spare_bytes, queue);
-        self.checkpoints.in_vain = false;
     }
 
     /// Whether `bytes` fit if they may use the reserve.
@@ -435,118 +316,8 @@ impl CommitLane {
         self.wal.append(meta, payload, &[], Urgency::MakesRoom)
     }
 
-    pub(super) fn set_carried(&mut self, blocks: usize) {
-        self.wal.set_carried(blocks);
-    }
-
-    pub(super) fn checkpoints(&self) -> &LaneCheckpoints {
-        &self.checkpoints
-    }
-
     /// The claim on this lane. Once the lane has a checkpoint, that names the first file to replay.
-    pub(super) fn claim(&self, directories: &Directories) -> LaneClaim {
+    pub(crate) fn claim(&self, directories: &Directories) -> LaneClaim {
         LaneClaim::open(self.wal.id(), directories.place(self.directory).id, 1)
-    }
-
-    pub(super) fn checkpoint_begun(&mut self) {
-        self.checkpoints.written_bytes = self.wal.written().1;
-        if self.wal.can_carry_all()
-            || self.checkpoints.first_recent_generation <= self.wal.oldest_generation()
-        {
-            self.checkpoints.first_recent_generation = self.wal.newest_generation();
-        }
-        self.checkpoints.free_bytes = self.wal.free_bytes();
-    }
-
-    pub(super) fn states_captured(&mut self) {
-        self.checkpoints.awaited = self.wal.last_lsn();
-    }
-
-    pub(super) fn plan_replay(&mut self, generation: u64) {
-        self.checkpoints.next_generation = generation;
-    }
-
-    /// Frees the files that the durable checkpoint does not need. Returns whether another
-    /// checkpoint may free more.
-    pub(super) fn recycle(&mut self, has_changes: bool, may_give_up: bool) -> bool {
-        let Self { wal, checkpoints, .. } = self;
-        let freed = wal.recycle(checkpoints.next_generation);
-        // Another checkpoint is worth trying if this one increased the free room in the write-ahead
-        // log, or if some partitions still have unrecorded changes.
-        let another_helps = (freed && wal.free_bytes() > checkpoints.free_bytes) || has_changes;
-        checkpoints.in_vain = may_give_up && wal.is_starved() && !another_helps;
-        another_helps && wal.wants_files()
-    }
-
-    /// Returns whether a file is being made for a log that has no room left for any entry.
-    pub(super) fn grow_if_exhausted(&mut self, queue: &mut DiskQueue<'_>) -> bool {
-        self.wal.grow_if_exhausted(queue)
-    }
-}
-
-/// The steps of one append in its lane.
-pub(crate) struct LaneWriter<'a> {
-    pub(super) lane: &'a mut CommitLane,
-    /// Set if the append waits for a round.
-    pub(super) deferred: Option<&'a mut Deferred>,
-}
-
-impl LaneWriter<'_> {
-    /// Adds a batch to the write-ahead log, unless the batch waits for a round.
-    #[inline]
-    pub(crate) fn log_append(
-        &mut self,
-        slot: u32,
-        prepared: &Prepared,
-        (head, body): (&[u8], &[u8]),
-        table: &mut PartitionTable,
-    ) {
-        let defers = self.deferred.is_some();
-        let partition = if defers { &mut table[slot] } else { table.change(slot) };
-        let (lane, header) = (&mut *self.lane, &prepared.header);
-        if !defers {
-            if partition.must_carry() && !planted(Bug::ForgetCarriedBlock) {
-                lane.wal.keep_together(with_carried(header.total_bytes()), Urgency::Ordinary);
-                lane.carry(slot, partition, true);
-            }
-            lane.log_batch(partition, prepared.place, head, body);
-        } else if lane.is_streaming || lane.disk_pace.shortage != DiskShortage::Nothing {
-            partition.log.gather_writes(true);
-        }
-        if header.attributes.is_transactional()
-            && !partition.producers.has_open_transaction(header.producer_id)
-        {
-            // This batch opens a transaction: reserve write-ahead log room for its end marker. The
-            // next checkpoint recomputes the reservation from the transactions still open.
-            lane.wal.add_carried();
-        }
-    }
-
-    /// Counts a batch for the gauge, and earns credit for background work. `is_maintained` means that
-    /// the partition is compacted or moving.
-    #[inline]
-    pub(crate) fn count_batch(&mut self, bytes: usize, is_maintained: bool, is_large: bool) {
-        if is_large {
-            self.lane.meter.took_large_batch(bytes);
-        }
-        self.lane.scheduler.appended(bytes, is_maintained);
-    }
-
-    /// Keeps the append until [`CommitLane::next_durable`] returns it. A duplicate has no `batch`.
-    /// `early` is the time of an acknowledgement from memory, after which the write may be delayed.
-    #[inline]
-    pub(crate) fn await_durable(
-        self,
-        (slot, partition): (u32, &StoredPartition),
-        append: PendingBatch,
-        batch: Option<(&BatchHeader, &[u8])>,
-        early: Option<Instant>,
-    ) {
-        if let Some(deferred) = self.deferred {
-            let outline = batch.map(|(header, body)| BatchOutline::of(header, body));
-            return deferred.add(slot, partition, (append, outline), early);
-        }
-        self.lane.await_last(slot, append.end, append.answer);
-        early.into_iter().for_each(|now| self.lane.pace.unawaited(now));
     }
 }

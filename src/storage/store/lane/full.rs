@@ -3,7 +3,8 @@
 
 use core::time::Duration;
 
-use super::{Committer, Lack, LaneIndex, with_carried};
+use super::commit::with_carried;
+use super::{Lack, Lane};
 use crate::record::{BatchHeader, is_producer_reset};
 use crate::store::append::AppendClass;
 use crate::store::output::Outputs;
@@ -33,7 +34,7 @@ pub(crate) enum ReserveKind {
     Device,
 }
 
-impl Committer {
+impl Lane {
     /// The reserve that an append may use while its device is full. `None` refuses the append.
     pub(crate) fn choose_reserve(
         &mut self,
@@ -42,59 +43,56 @@ impl Committer {
         header: &BatchHeader,
         make_memory: impl FnOnce(&mut PartitionTable) -> bool,
         table: &mut PartitionTable,
-        out: &mut Outputs,
     ) -> Option<ReserveKind> {
         let (partition, is_marker) = (&table[slot], header.attributes.is_control());
-        let (lane, bytes) = (&mut self.lanes[partition.lane()], with_carried(header.total_bytes()));
+        let (log, bytes) = (&mut self.log, with_carried(header.total_bytes()));
         let may_borrow = is_marker || partition.settings.is_internal || is_producer_reset(header);
         let ends_transaction = matches!(class, AppendClass::Decision)
             || is_marker && partition.producers.has_open_transaction(header.producer_id);
-        if lane.wal().is_refused() || !(ends_transaction || may_borrow) {
+        if log.wal().is_refused() || !(ends_transaction || may_borrow) {
             return None;
         }
         if ends_transaction {
-            return lane.has_reserve(bytes).then_some(ReserveKind::Log);
+            return log.has_reserve(bytes).then_some(ReserveKind::Log);
         }
-        let lack = lane.lacks(bytes).or_else(|| (!make_memory(table)).then_some(Lack::Memory));
-        let has_room = lack.is_none() && !lane.lacks_space();
-        if lack > Some(Lack::Commit) {
-            self.want_checkpoint(table[slot].lane(), out);
-        }
+        let lack = log.lacks(bytes).or_else(|| (!make_memory(table)).then_some(Lack::Memory));
+        let has_room = lack.is_none() && !log.lacks_space();
+        self.checkpoints.is_wanted |= lack > Some(Lack::Commit);
         has_room.then_some(ReserveKind::Device)
     }
 
     /// Places the next append, of `bytes`, in the reserve if it fits nowhere else.
-    pub(crate) fn use_reserve(&mut self, lane: LaneIndex, bytes: usize) {
-        self.lanes[lane].keep_together(with_carried(bytes));
+    pub(crate) fn use_reserve(&mut self, bytes: usize) {
+        self.log.keep_together(with_carried(bytes));
     }
 
     /// Notes that a batch was refused because of this log, although its directory is not full.
-    pub(crate) fn refused_batch(&mut self, lane: LaneIndex, now: Instant) {
-        self.lanes[lane].count_as_full(now.after(LOG_FULL_FOR));
+    pub(crate) fn refused_batch(&mut self, now: Instant) {
+        self.log.count_as_full(now.after(LOG_FULL_FOR));
     }
 
-    pub(crate) fn check_space(&mut self, lane: LaneIndex) -> bool {
-        self.lanes[lane].check_space()
-    }
-
-    /// Notes that a log directory is not full.
-    pub(crate) fn space_seen(&mut self, directory: usize) {
-        if let Some(lane) = self.lanes.iter_mut().find(|lane| lane.directory() == directory) {
-            lane.space_seen();
-            // Refused appends ask for no checkpoint, and only one can end the refusals.
-            lane.checkpointer.is_wanted |= lane.admission.room.is_blocked();
+    /// Call it after each disk result. Returns whether the log needs the directory's reserve.
+    pub(crate) fn check_space(&mut self) -> bool {
+        let needs_reserve = self.log.check_space();
+        if self.log.is_closed() {
+            self.checkpoints.end();
         }
+        needs_reserve
     }
 
-    /// Whether a full log refuses clients' records for a log directory.
-    pub(crate) fn is_full_for(&self, directory: usize, now: Instant) -> bool {
-        let lane = self.lanes.of_directory(directory);
-        self.lanes[lane].is_full(now) || self.claim_lacks_space(lane)
+    /// Notes that the lane's directory is not full.
+    pub(crate) fn space_seen(&mut self) {
+        self.log.space_seen();
+        // Refused appends ask for no checkpoint, and only one can end the refusals.
+        self.checkpoints.is_wanted |= self.admission.room.is_blocked();
     }
 
-    /// Whether a lane cannot commit because the first log has no space for the lane's claim.
-    #[inline]
-    pub(super) fn claim_lacks_space(&self, lane: LaneIndex) -> bool {
-        self.lanes.first.lacks_space() && !self.lanes.may_commit(lane)
+    /// Retries the work that failed because the device was full.
+    pub(crate) fn space_is_back(&mut self, spare_bytes: u64, out: &mut Outputs) {
+        let mut queue = self.index.queue(out);
+        self.log.wal_mut().retry_commit(&mut queue);
+        self.log.wal_mut().retry_files(spare_bytes, &mut queue);
+        self.checkpoints.retry();
+        self.checkpoints.is_wanted |= self.admission.lacks_checkpoint();
     }
 }

@@ -1,275 +1,318 @@
-//! Makes the changes of partitions durable: the write-ahead logs, the appends that wait for them or
-//! for rounds, and the checkpoints that free them.
-//!
-//! A [`CommitLane`] has the log, the waiting appends and the checkpoints of one disk, and waits for
-//! no other lane. The [`Committer`] routes between the lanes.
+//! Makes the changes of one shard's partitions on one disk durable.
 
 mod admission;
+mod appending;
+mod budget;
 mod cadence;
 mod checkpoint;
 mod commit;
-mod deferred;
-mod dispatch;
 mod full;
 mod handover;
 mod meter;
 mod pace;
 mod recycling;
 mod round;
+mod rounds;
 mod scheduler;
-mod set;
 mod stall;
 mod writing;
 
 use self::admission::Admission;
-use self::checkpoint::Checkpointer;
-use self::commit::{LaneWriter, with_carried};
-use self::deferred::Deferred;
-use self::handover::Handovers;
-use self::set::Lanes;
-use self::stall::{StallChecks, StallWatch};
+use self::budget::Budget;
+use self::checkpoint::Checkpoints;
+use self::commit::CommitLog;
+use self::rounds::Rounds;
 use super::directories::Directories;
 use super::output::Outputs;
-use super::table::{Claim, PartitionTable};
-use super::{AppendError, StoreConfig, record};
-use crate::io::{DiskError, DiskResult};
-use crate::types::{Instant, Lsn, Now, Offset};
-use crate::wal::EntryKind;
+use super::table::{PartitionTable, StoredPartition};
+use super::{AppendError, DiskPace, DiskShortage, DiskWork, Owner, StoreConfig};
+use crate::io::{DiskError, DiskQueue, DiskRequest, DiskResult};
+use crate::types::{Instant, Lsn, Now};
+use crate::wal::Wal;
 
 pub(super) use self::admission::{Lack, Queued};
-pub(super) use self::commit::{Commit, CommitLane};
-pub(super) use self::deferred::PendingBatch;
+pub(super) use self::appending::is_bulk;
+pub(super) use self::checkpoint::StopPhase;
+pub(super) use self::commit::Commit;
 pub(super) use self::full::ReserveKind;
-pub(super) use self::set::LaneIndex;
+pub(super) use self::handover::{Handovers, PreviousLog};
+pub(super) use self::rounds::PendingBatch;
+pub(super) use self::scheduler::{WorkClass, loads_device};
+pub(super) use self::stall::StallChecks;
+use self::stall::{StallWatch, stall_event};
 
-#[derive(Debug)]
-pub(super) struct Committer {
-    lanes: Lanes,
-    deferred: Deferred,
-    stalls: StallChecks,
-    handovers: Handovers,
+/// The index of one of a shard's lanes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct LaneIndex(u32);
+
+impl LaneIndex {
+    /// The lane in the first log directory.
+    pub(super) const FIRST: Self = Self(0);
+
+    pub(super) fn new(index: usize) -> Self {
+        Self(index as u32)
+    }
+
+    pub(super) fn of(owner: Owner) -> Self {
+        match owner {
+            Owner::Lane(index) | Owner::LaneCheckpoint(index) => Self(index),
+            _ => Self::FIRST,
+        }
+    }
+
+    #[inline]
+    pub(super) fn get(self) -> usize {
+        self.0 as usize
+    }
+
+    fn checkpoint_queue(self, out: &mut Outputs) -> DiskQueue<'_> {
+        out.queue(if self == Self::FIRST {
+            Owner::Checkpoint
+        } else {
+            Owner::LaneCheckpoint(self.0)
+        })
+    }
+
+    pub(super) fn queue(self, out: &mut Outputs) -> DiskQueue<'_> {
+        out.queue(if self == Self::FIRST { Owner::Wal } else { Owner::Lane(self.0) })
+    }
 }
 
-impl Committer {
-    pub(super) fn new(config: &StoreConfig) -> Self {
+/// The write path of one shard on one disk. It performs no I/O, and knows no other lane.
+///
+/// A batch passes through these calls:
+///
+/// 1. [`Lane::admit`] finds room for it, and chooses between the write-ahead log and a round. A batch
+///    without room waits in the lane's [`Admission`].
+/// 2. [`Lane::append`] stages its entry in the log, or leaves it in the partition's tail for a round.
+/// 3. At the end of the turn, [`Lane::continue_rounds`] syncs the segments of a round, and then stages
+///    its entries. [`Lane::begin_commit`] writes all staged entries at once.
+/// 4. [`Lane::completed`] takes the disk's result, and [`Lane::next_durable`] then returns the appends
+///    that may be acknowledged.
+///
+/// Beside that, a checkpoint syncs the segments and frees files of the log (`checkpoint.rs`), and the
+/// [`Budget`] paces all work that no client waits for. [`Lane::deadline`] says when a turn is due
+/// although no disk result comes.
+///
+/// | state | from when | appends |
+/// |---|---|---|
+/// | open | its log is created | are taken, or wait for room |
+/// | full | the device refused a commit, until it has space | are refused, but for those of `full.rs` |
+/// | stalled | its disk completes nothing, until it does | are taken while there is room, then refused |
+/// | closed | its directory failed, for good | have failed |
+#[derive(Debug)]
+pub(super) struct Lane {
+    index: LaneIndex,
+    log: CommitLog,
+    admission: Admission,
+    rounds: Rounds,
+    checkpoints: Checkpoints,
+    budget: Budget,
+    watch: StallWatch,
+}
+
+impl Lane {
+    pub(super) fn new(index: LaneIndex, wal: Wal, directory: usize, config: &StoreConfig) -> Self {
         Self {
-            lanes: Lanes::new(config),
-            deferred: Deferred::default(),
-            stalls: StallChecks::default(),
-            handovers: Handovers::default(),
+            index,
+            log: CommitLog::new(wal, directory),
+            admission: Admission::default(),
+            rounds: Rounds::default(),
+            checkpoints: Checkpoints::default(),
+            budget: Budget::new(config),
+            watch: StallWatch::default(),
         }
     }
 
     #[inline]
-    pub(super) fn lanes(&self) -> &Lanes {
-        &self.lanes
+    pub(super) fn index(&self) -> LaneIndex {
+        self.index
     }
 
-    #[cfg(test)]
-    pub(super) fn first_lane(&mut self) -> &mut CommitLane {
-        &mut self.lanes.first
+    #[inline]
+    pub(super) fn log(&self) -> &CommitLog {
+        &self.log
     }
 
-    #[cfg(test)]
+    #[inline]
+    pub(super) fn wal(&self) -> &Wal {
+        self.log.wal()
+    }
+
+    /// For the files and the limits of the log. Entries are added through the lane.
+    pub(super) fn wal_mut(&mut self) -> &mut Wal {
+        self.log.wal_mut()
+    }
+
+    #[inline]
     pub(super) fn admission(&self) -> &Admission {
-        &self.lanes.first.admission
+        &self.admission
     }
 
-    #[cfg(test)]
-    pub(super) fn checkpointer(&self) -> &Checkpointer {
-        &self.lanes.first.checkpointer
-    }
-
-    /// When the next checkpoint or check for stalls is due.
-    #[inline]
-    pub(super) fn upkeep_deadline(
-        &self,
-        config: &StoreConfig,
-        table: &PartitionTable,
-    ) -> Option<Instant> {
-        if !self.lanes.are_several() {
-            return self.checkpoint_deadline(LaneIndex::FIRST, config, table);
-        }
-        let due = self.lanes.indexes().filter_map(|it| self.checkpoint_deadline(it, config, table));
-        due.chain([self.stalls.next]).min()
-    }
-
-    fn has_deferred_in(&self, lane: LaneIndex, table: &PartitionTable) -> bool {
-        self.deferred.slots().any(|slot| table[slot].lane() == lane)
-    }
-
-    /// Whether the write-ahead log lacks some of the partition's appends.
-    pub(super) fn is_deferring(&self, slot: u32) -> bool {
-        self.deferred.has(slot)
-    }
-
-    /// Whether all appends of the partition are durable.
-    pub(super) fn is_committed(&self, slot: u32, table: &PartitionTable) -> bool {
-        !self.deferred.has(slot) && !self.lanes[table[slot].lane()].awaits_commit_of(slot)
-    }
-
-    /// Whether all changes of the partition are in a write-ahead log, and durable there.
-    pub(super) fn has_durable_entries(&self, slot: u32, table: &PartitionTable) -> bool {
-        self.is_committed(slot, table)
-            && !table[slot].has_claim(Claim::LogStart)
-            && !table[slot].has_claim(Claim::Truncation)
-    }
-
-    pub(super) fn awaits_disk(&self) -> bool {
-        (self.lanes.open().any(|lane| lane.wal().is_committing()) || !self.deferred.is_empty())
-            && !self.lanes.open().any(CommitLane::lacks_space)
-    }
-
-    pub(super) fn waiting_appends(&self) -> (usize, usize) {
-        let committing: usize = self.lanes.iter().map(CommitLane::waiting_count).sum();
-        (committing + self.deferred.waiting(), self.lanes.iter().map(|it| it.admission.len()).sum())
-    }
-
-    /// Borrows a lane for one append, whose room is reserved.
-    #[inline]
-    pub(super) fn writer(&mut self, lane: LaneIndex, defers: bool) -> LaneWriter<'_> {
-        LaneWriter { lane: &mut self.lanes[lane], deferred: defers.then_some(&mut self.deferred) }
+    pub(super) fn admission_mut(&mut self) -> &mut Admission {
+        &mut self.admission
     }
 
     #[inline]
-    pub(super) fn next_durable(&mut self, lane: LaneIndex) -> Option<Commit> {
-        self.lanes[lane].next_durable()
+    pub(super) fn rounds(&self) -> &Rounds {
+        &self.rounds
     }
 
-    /// Prepares for sealing the active segment. Sealing rewrites the segment's partial last block,
-    /// so the block is first copied into the write-ahead log if it has no other durable copy.
-    /// Returns `false` if the write-ahead log has no room for the copy.
-    pub(super) fn may_end_active(&mut self, slot: u32, table: &mut PartitionTable) -> bool {
-        let partition = &mut table[slot];
-        !partition.must_carry()
-            || self.lanes[partition.lane()].carry(slot, partition, true).is_some()
-    }
-
-    /// Logs a new log start offset. Returns `None` if that is not possible now.
-    pub(super) fn log_start_offset(
-        &mut self,
-        slot: u32,
-        start: Offset,
-        directories: &Directories,
-        table: &mut PartitionTable,
-        out: &mut Outputs,
-    ) -> Option<Lsn> {
-        let payload = start.get().to_le_bytes();
-        // Do not move the log start past records that wait for a round and are not yet
-        // durable. After a crash, the log start could otherwise be beyond the log end.
-        let is_known = start <= table[slot].durable_end().offset;
-        let lane = table[slot].lane();
-        if (self.deferred.has(slot) && !is_known)
-            || table[slot].has_claim(Claim::Truncation)
-            || !self.has_urgent_room(lane, payload.len(), directories, out)
-        {
-            return None;
-        }
-        let partition = table.change(slot);
-        let meta = partition.next_entry(EntryKind::LogStart, partition.log.end());
-        let logged = self.lanes[lane].log_urgent(&meta, &payload);
-        partition.log_start_moved(start, logged.generation);
-        partition.unsettled.log_start = logged.lsn;
-        out.wake_followers(partition);
-        Some(logged.lsn)
-    }
-
-    /// Logs the state of a partition whose bytes are all synced.
-    pub(super) fn log_state(
-        &mut self,
-        slot: u32,
-        kind: EntryKind,
-        table: &mut PartitionTable,
-    ) -> Lsn {
-        if kind == EntryKind::Truncate {
-            self.deferred.recorded(slot);
-        }
-        let log = table[slot].log.checkpoint();
-        let state = table.next_record_of(slot, &log);
-        let partition = &mut table[slot];
-        let meta = partition.next_entry(kind, log.synced);
-        let logged = self.lanes[partition.lane()].log_urgent(&meta, &state);
-        partition.state_logged(logged.generation, None);
-        table.mark_changed(slot);
-        logged.lsn
-    }
-
-    /// Makes a partition whose entries are durable independent of its directory's lane, by logging
-    /// its state to the first log. Returns `false` if that log has no room.
-    pub(super) fn leave_lane(
-        &mut self,
-        slot: u32,
-        directories: &Directories,
-        table: &mut PartitionTable,
-        out: &mut Outputs,
-    ) -> bool {
-        let bytes = record::bytes_max(&table[slot], 0, 0);
-        let has_room = self.has_urgent_room(LaneIndex::FIRST, bytes, directories, out);
-        if has_room {
-            self.change_lane(slot, LaneIndex::FIRST, table);
-            self.log_state(slot, EntryKind::State, table);
-            self.lanes.first.await_last(slot, table[slot].end(), None);
-        }
-        has_room
-    }
-
-    /// Begins the commits that are due. Returns whether any has begun.
     #[inline]
-    pub(super) fn begin_commits(&mut self, now: Now, is_stopping: bool, out: &mut Outputs) -> bool {
-        let mut has_begun = self.lanes.first.begin_commit(
-            now.instant,
-            is_stopping,
-            &mut LaneIndex::FIRST.queue(out),
-        );
-        for index in self.lanes.other_indexes() {
-            has_begun |= self.lanes.may_commit(index)
-                && self.lanes[index].begin_commit(now.instant, is_stopping, &mut index.queue(out));
-        }
-        has_begun
+    pub(super) fn checkpoints(&self) -> &Checkpoints {
+        &self.checkpoints
     }
 
-    /// Handles a disk result of an open log. Returns whether a commit has become durable.
-    pub(super) fn wal_completed(
+    #[inline]
+    pub(super) fn checkpoints_mut(&mut self) -> &mut Checkpoints {
+        &mut self.checkpoints
+    }
+
+    #[inline]
+    pub(super) fn budget(&self) -> &Budget {
+        &self.budget
+    }
+
+    #[inline]
+    pub(super) fn budget_mut(&mut self) -> &mut Budget {
+        &mut self.budget
+    }
+
+    /// Whether the lane's disk has stopped responding. Only a shard with several lanes checks that.
+    pub(super) fn is_stalled(&self) -> bool {
+        self.watch.is_stalled()
+    }
+
+    /// When a round or a delayed commit is due, or a background request gets credit.
+    #[inline]
+    pub(super) fn deadline(&self, may_commit: bool) -> Option<Instant> {
+        let commit = self.log.deadline().filter(|_| may_commit);
+        let credit = self.budget.scheduler().deadline(self.log.awaits_commit());
+        earlier(earlier(commit, credit), self.rounds.deadline())
+    }
+
+    /// Commits the staged entries if that is due. Returns whether a commit has begun.
+    #[inline]
+    pub(super) fn begin_commit(&mut self, now: Now, is_stopping: bool, out: &mut Outputs) -> bool {
+        let is_urgent = is_stopping || self.admission.lack().is_some();
+        self.log.begin_commit(now.instant, is_urgent, &mut self.index.queue(out))
+    }
+
+    /// Decides whether background requests are held back until the next turn.
+    #[inline]
+    pub(super) fn end_turn(&mut self, now: Instant, is_stopping: bool, config: &StoreConfig) {
+        let is_late = is_stopping || self.checkpoint_is_late(config) || self.log.is_closed();
+        self.budget.scheduler_mut().tick(now, self.log.awaits_commit(), is_late);
+    }
+
+    /// Moves the held requests that may start now to `ready`. Clients wait for the partitions that
+    /// a round syncs, and for the owners that `is_awaited` accepts, so their requests are not paced.
+    pub(super) fn release_requests(
         &mut self,
-        index: LaneIndex,
+        is_awaited: Option<impl Fn(Owner) -> bool>,
+        ready: &mut Vec<DiskRequest>,
+    ) {
+        let scheduler = self.budget.scheduler_mut();
+        if !self.rounds.is_empty() || is_awaited.is_some() {
+            let is_urgent = |owner| {
+                let owner = Owner::decode(owner);
+                self.rounds.waits_for(owner) || is_awaited.as_ref().is_some_and(|it| it(owner))
+            };
+            scheduler.promote(is_urgent, ready);
+        }
+        scheduler.release(ready);
+    }
+
+    /// Handles a disk result of the open log. Returns whether a commit has become durable.
+    pub(super) fn completed(
+        &mut self,
         token: u32,
         result: DiskResult,
         now: Instant,
         out: &mut Outputs,
     ) -> Result<bool, DiskError> {
-        let lane = &mut self.lanes[index];
-        let durable = lane.completed(token, result, now, &mut index.queue(out))?;
+        let durable = self.log.completed(token, result, &mut self.index.queue(out))?;
         if let Some(bytes) = durable {
-            out.figures_mut().committed(lane.commit_begun(), now);
-            lane.meter.committed(bytes, lane.commit_begun(), now);
+            out.figures_mut().committed(self.log.commit_begun(), now);
+            self.budget.committed(bytes, self.log.commit_begun(), now);
         }
         Ok(durable.is_some())
     }
 
-    /// Retries the work of a directory's log that failed because the device was full.
-    pub(super) fn lane_has_space(&mut self, directory: usize, spare_bytes: u64, out: &mut Outputs) {
-        let index = self.lanes.of_directory(directory);
-        let lane = &mut self.lanes[index];
-        if lane.directory() != directory {
-            return;
+    /// Takes the next work whose entry is durable.
+    #[inline]
+    pub(super) fn next_durable(&mut self) -> Option<Commit> {
+        self.log.next_durable()
+    }
+
+    /// Passes the disk's device number and the lane's work to `gauge`, and follows the answer.
+    pub(super) fn pace_disk(
+        &mut self,
+        now: Instant,
+        directories: &Directories,
+        gauge: &mut dyn FnMut(u64, &DiskWork) -> DiskPace,
+    ) {
+        for queue in &mut self.rounds.queues {
+            queue.is_on_other_disk =
+                !directories.share_device(queue.directory, self.log.directory());
         }
-        lane.retry(spare_bytes, &mut index.queue(out));
-        lane.checkpointer.retry();
-        if self.lacks_checkpoint(index) {
-            self.want_checkpoint(index, out);
+        if self.log.awaits_commit() {
+            self.budget.meter.waited(self.log.commit_begun(), now);
+        }
+        let device = directories.device(self.log.directory()).unwrap_or_default();
+        let pace = gauge(device, &self.budget.take_work());
+        self.budget.follow(pace);
+        // A burst of zeros stalls a disk that is short of bytes. At the pace that avoids bursts, the log
+        // would be full before its next file had its zeros.
+        let avoids_bursts = self.budget.scheduler().avoids_bursts;
+        self.log.wal_mut().skip_zeros(avoids_bursts || pace.shortage == DiskShortage::Bytes);
+    }
+
+    /// Notes a completed write or sync on the lane's disk.
+    pub(super) fn disk_responded(&mut self) {
+        self.watch.progressed();
+    }
+
+    /// Looks whether the disk hangs. `may_write` means that the lane's rounds and checkpoints wait
+    /// neither for disk space nor for another lane.
+    pub(super) fn check_stall(
+        &mut self,
+        may_write: bool,
+        directories: &Directories,
+        table: &PartitionTable,
+        out: &mut Outputs,
+    ) {
+        let has_writes = self.checkpoints.awaits_disk() || !self.rounds.is_empty();
+        // Only segments that have their space show that a full disk hangs, since it gets no commits.
+        let awaits_segments = (self.rounds.syncing_slots().chain(self.checkpoints.syncing_slots()))
+            .any(|slot| table.log_awaits_disk(*slot) && !table[*slot].log.is_starved());
+        let is_pending = self.log.awaits_commit()
+            || (may_write && !self.log.lacks_space() && has_writes)
+            || awaits_segments;
+        if let Some(is_stalled) = self.watch.check(is_pending) {
+            out.log(stall_event(&directories.place(self.log.directory()).path, is_stalled));
+            self.admission.release();
         }
     }
 
-    /// Closes the lane of a failed directory, and fails the appends that waited for its commits.
-    pub(super) fn close_lane(&mut self, directory: usize, out: &mut Outputs) {
-        let index = self.lanes.of_directory(directory);
-        if index == LaneIndex::FIRST {
-            return;
-        }
-        self.lanes[index].close(out);
-        self.handovers.lane_closed(index);
-        self.want_checkpoint(LaneIndex::FIRST, out);
-        self.release_appends();
+    /// Takes no more entries, and fails the appends that waited for a commit.
+    pub(super) fn close(&mut self, out: &mut Outputs) {
+        self.watch = StallWatch::default();
+        self.checkpoints.end();
+        self.log.close(out);
+    }
+
+    /// Takes a partition from another lane, of this shard or of another.
+    pub(super) fn take_over(&mut self, partition: &StoredPartition) {
+        self.log.reserve_for(partition);
+    }
+
+    /// Gives up a partition whose entries are durable. Returns its last checkpoint record.
+    pub(super) fn hand_over(&mut self, slot: u32) -> Option<Vec<u8>> {
+        assert!(!self.rounds.has(slot), "no batch of a partition that leaves waits for a round");
+        self.rounds.recorded(slot);
+        self.checkpoints.set_aside(slot);
+        self.checkpoints.removed(slot)
     }
 
     /// Ends the work on a deleted or offline partition. Checkpoints keep its last record.
@@ -280,33 +323,35 @@ impl Committer {
         table: &mut PartitionTable,
         out: &mut Outputs,
     ) {
-        self.fail_deferred(slot, error, table, out);
-        let checkpointer = &mut self.lanes[table[slot].lane()].checkpointer;
-        checkpointer.set_aside(slot);
-        if error == AppendError::Offline && !checkpointer.is_drained() {
+        if self.rounds.fail(slot, error, out) {
+            // The state in memory includes the failed appends, but the last logged state does not.
+            // Advance the sequence number, so that two different states never share one.
+            let partition = &mut table[slot];
+            partition.sequence = partition.sequence.next();
+            self.admission.release();
+        }
+        self.checkpoints.set_aside(slot);
+        if error == AppendError::Offline && !self.checkpoints.is_drained() {
             // Until the archive is durable, only a previous run's log may have the record.
             table[slot].arrived();
         }
     }
 
-    /// Leaves a partition out of all further checkpoints.
-    pub(super) fn forget_record(&mut self, slot: u32) {
-        self.lanes.iter_mut().for_each(|lane| _ = lane.checkpointer.removed(slot));
-    }
-
-    /// Whether a deleted partition, whose entries end at `lsn`, no longer waits for its lane.
-    pub(super) fn let_go(
-        &mut self,
-        slot: u32,
-        lane: LaneIndex,
-        lsn: Lsn,
-        out: &mut Outputs,
-    ) -> bool {
-        let lane = &mut self.lanes[lane];
-        if lane.is_stuck() {
+    /// Whether a deleted partition, whose entries end at `lsn`, no longer waits for this lane.
+    pub(super) fn let_go(&mut self, slot: u32, lsn: Lsn, out: &mut Outputs) -> bool {
+        if self.log.is_stuck() {
             // Only this removal may free the space for which the commit waits.
-            lane.drop_commits_of(slot, out);
+            self.log.drop_commits_of(slot, out);
         }
-        lane.has_settled(lsn) || lane.is_stuck()
+        self.log.has_settled(lsn) || self.log.is_stuck()
+    }
+}
+
+/// The earlier of two deadlines.
+#[inline]
+pub(super) fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
+    match (one, other) {
+        (Some(one), Some(other)) => Some(one.min(other)),
+        _ => one.or(other),
     }
 }

@@ -3,7 +3,6 @@
 
 use core::time::Duration;
 
-use super::set::Lanes;
 use crate::types::Instant;
 use crate::wal::Wal;
 
@@ -48,17 +47,5 @@ impl Pace {
     #[inline]
     pub(super) fn deadline(&self) -> Option<Instant> {
         (self.unawaited > 0).then(|| self.since.after(DELAY))
-    }
-}
-
-impl Lanes {
-    #[inline]
-    pub(crate) fn deadline(&self) -> Option<Instant> {
-        let first = self.first.deadline(true);
-        if self.others.is_empty() {
-            return first;
-        }
-        let others = self.other_indexes().filter_map(|it| self[it].deadline(self.may_commit(it)));
-        others.chain(first).min()
     }
 }

@@ -46,7 +46,7 @@ const TRANSFERS_PER_PIECE: usize = 16;
 
 /// The kinds of background work.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum WorkClass {
+pub(crate) enum WorkClass {
     /// Segment writes and syncs, for full chunks and for checkpoints.
     Segments,
     /// Zeroing of new write-ahead log files. Alternates with segments and shares their credit.
@@ -58,7 +58,7 @@ pub(super) enum WorkClass {
 
 /// The background requests of one shard for one device.
 #[derive(Debug)]
-pub(super) struct DiskScheduler {
+pub(crate) struct DiskScheduler {
     piece_bytes: usize,
     /// Waiting requests, indexed by [`WorkClass`].
     queues: [VecDeque<DiskRequest>; 3],
@@ -80,13 +80,13 @@ pub(super) struct DiskScheduler {
     /// Like `earned_bytes`, for appends to other partitions, which earn nothing while maintenance yields.
     shared_bytes: usize,
     /// Until this instant, maintenance gets only [`MAINTENANCE_FLOOR`] and its `earned_bytes`.
-    pub(super) yields_until: Instant,
+    pub(crate) yields_until: Instant,
     /// The bytes a second that maintenance gets at most, apart from its `earned_bytes`.
-    pub(super) allowance: Option<NonZeroU64>,
+    pub(crate) allowance: Option<NonZeroU64>,
     /// The allowance of the disk to which the last request of maintenance copied a partition.
-    pub(super) target_allowance: Option<NonZeroU64>,
+    pub(crate) target_allowance: Option<NonZeroU64>,
     /// The compactions and moves of the other shards. Their floors add up to at most [`DISK_FLOOR`].
-    pub(super) other_jobs: u32,
+    pub(crate) other_jobs: u32,
     /// While the disk is short of operations: the gap between its rounds. Each request then costs a
     /// whole piece, and no write is split.
     pub(super) saving_gap: Option<Duration>,
@@ -131,11 +131,11 @@ impl DiskScheduler {
         }
     }
 
-    pub(super) fn is_pacing(&self) -> bool {
+    pub(crate) fn is_pacing(&self) -> bool {
         self.is_pacing
     }
 
-    pub(super) fn paces(&self, class: WorkClass) -> bool {
+    pub(crate) fn paces(&self, class: WorkClass) -> bool {
         if class == WorkClass::Maintenance { self.paces_maintenance } else { self.is_pacing }
     }
 
@@ -148,11 +148,11 @@ impl DiskScheduler {
     }
 
     #[inline]
-    pub(super) fn has_waiting(&self) -> bool {
+    pub(crate) fn has_waiting(&self) -> bool {
         self.queues.iter().any(|queue| !queue.is_empty())
     }
 
-    pub(super) fn hold(&mut self, class: WorkClass, request: DiskRequest) {
+    pub(crate) fn hold(&mut self, class: WorkClass, request: DiskRequest) {
         self.queues[class as usize].push_back(request);
     }
 
@@ -282,7 +282,7 @@ impl DiskScheduler {
     /// finished, so the write's owner must not get a result yet. A failed part fails the whole
     /// write.
     #[inline]
-    pub(super) fn continues(&mut self, owner: u32, token: u32, is_done: bool) -> bool {
+    pub(crate) fn continues(&mut self, owner: u32, token: u32, is_done: bool) -> bool {
         let is_rest =
             |(_, rest): &(WorkClass, DiskRequest)| rest.owner == owner && rest.token == token;
         let Some(at) = self.rests.iter().position(is_rest) else { return false };
@@ -304,7 +304,7 @@ impl DiskScheduler {
 }
 
 /// Whether a request transfers data or flushes the device.
-pub(super) fn loads_device(op: &DiskOp) -> bool {
+pub(crate) fn loads_device(op: &DiskOp) -> bool {
     matches!(
         op,
         DiskOp::Write { .. }

@@ -20,7 +20,7 @@ const RECENT_CHECKS: u32 = 240;
 
 /// Watches one kind of work for a lack of progress.
 #[derive(Debug, Default)]
-pub(super) struct StallWatch {
+pub(crate) struct StallWatch {
     /// Consecutive checks that found pending work, since the last progress.
     silent_checks: u32,
     /// The longest recent silence that has ended, and the checks until it is forgotten.
@@ -33,7 +33,7 @@ pub(super) struct StallWatch {
 }
 
 impl StallWatch {
-    pub(super) fn is_stalled(&self) -> bool {
+    pub(crate) fn is_stalled(&self) -> bool {
         let limit = (self.latency.0 * LATENCY_FACTOR).clamp(SILENT_CHECKS_MIN, SILENT_CHECKS_MAX);
         self.silent_checks > limit
     }
@@ -49,7 +49,7 @@ impl StallWatch {
         self.is_refusing
     }
 
-    pub(super) fn progressed(&mut self) {
+    pub(crate) fn progressed(&mut self) {
         if !self.has_fixed_limit
             && (self.latency.0..=SILENT_CHECKS_MAX).contains(&self.silent_checks)
         {
@@ -59,7 +59,7 @@ impl StallWatch {
     }
 
     /// Runs a check. Returns whether the work is stalled, if that has changed.
-    pub(super) fn check(&mut self, is_pending: bool) -> Option<bool> {
+    pub(crate) fn check(&mut self, is_pending: bool) -> Option<bool> {
         match is_pending {
             true => self.silent_checks = self.silent_checks.saturating_add(1),
             false => self.progressed(),
@@ -72,11 +72,11 @@ impl StallWatch {
 
 /// The schedule of a shard's checks.
 #[derive(Debug)]
-pub(super) struct StallChecks {
-    pub(super) interval: Duration,
-    pub(super) next: Instant,
+pub(crate) struct StallChecks {
+    pub(crate) interval: Duration,
+    pub(crate) next: Instant,
     /// Watches the end of a move, which needs both disks and the journal.
-    pub(super) pause: StallWatch,
+    pub(crate) pause: StallWatch,
 }
 
 impl Default for StallChecks {

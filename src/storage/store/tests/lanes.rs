@@ -133,7 +133,7 @@ fn a_partition_that_changed_its_lane_while_empty_takes_a_large_first_batch() {
     let (store, slot) = (&mut it.world.store, it.slots[1]);
     store.config.sync_bytes = KIB;
     store.table[slot].log.hold_until_first_commit();
-    store.committer.change_lane(slot, LaneIndex::FIRST, &mut store.table);
+    store.lanes.change_lane(slot, LaneIndex::FIRST, &mut store.table);
     let (header, body) = it.world.batch_of(9, 0, &[7; 6 * KIB]);
     let batch = Batch { header: &header, body: &body, log_append_time: None };
     let reply = Reply::to_request(ShardId::FIRST, 0, 0);

@@ -75,13 +75,13 @@ impl World {
         world
     }
 
-    fn first_lane(&mut self) -> &mut lane::CommitLane {
-        self.store.committer.first_lane()
+    fn first_lane(&mut self) -> &mut lane::Lane {
+        &mut self.store.lanes[LaneIndex::FIRST]
     }
 
     fn round_is_full(&self, slot: u32) -> bool {
-        let Store { committer, config, directories, table, .. } = &self.store;
-        committer.round_is_full(slot, config, directories, table)
+        let Store { lanes, config, directories, table, .. } = &self.store;
+        lanes[table[slot].lane()].round_is_full(slot, config, directories, table)
     }
 
     fn serve(&mut self) {
@@ -549,7 +549,7 @@ fn an_idle_partition_keeps_what_it_has_in_memory_until_others_need_that() {
     let append = |world: &mut World, slot, sequence| {
         while world.append_of(9, slot, sequence, &[7; KIB]) == Outcome::NoRoom {
             assert_ne!(
-                world.store.committer.admission().lack(),
+                world.store.lanes[LaneIndex::FIRST].admission().lack(),
                 Some(Lack::Memory),
                 "others give theirs at once"
             );

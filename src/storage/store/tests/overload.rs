@@ -39,7 +39,7 @@ fn a_request_gets_its_turn_although_other_cores_keep_the_queue_filled() {
             let _ = world.store.append_or_queue(slot, &batch, &body, reply, world.now);
         }
         world.turn();
-        assert!(world.store.committer.admission().has_queued());
+        assert!(world.store.lanes[LaneIndex::FIRST].admission().has_queued());
         is_told_of_room(&mut world) && world.store.has_room(3 * KIB)
     });
     assert!(is_served);
@@ -56,7 +56,7 @@ fn a_new_request_does_not_take_the_room_that_another_one_waits_for() {
         world.store.take_requests(&mut requests);
         requests.into_iter().for_each(|request| world.answer(request));
     }
-    assert_eq!(world.first_lane().lacks(65 * KIB), None);
+    assert!(world.first_lane().wal_mut().has_room(65 * KIB, Urgency::Ordinary));
     assert!(!world.store.has_room(KIB));
     world.settle();
     assert!(is_told_of_room(&mut world) && world.store.has_room(KIB));

@@ -84,7 +84,7 @@ impl Paced {
     fn produce_until_held(&mut self) {
         let is_held = (0..5000).any(|_| {
             self.produce(1);
-            self.world.store.committer.lanes().holds_requests()
+            self.world.store.lanes.holds_requests()
         });
         assert!(is_held);
     }
@@ -143,13 +143,13 @@ fn held_requests_have_a_deadline_when_commits_end() {
     let mut it = Paced::new(PIECE_BYTES);
     it.produce_until_held();
     for _ in 0..10_000 {
-        if it.asked.is_empty() && it.world.store.committer.lanes().holds_requests() {
+        if it.asked.is_empty() && it.world.store.lanes.holds_requests() {
             let deadline = it.world.store.deadline().unwrap();
             assert!(deadline.since(it.world.now.instant) <= Duration::from_millis(1));
         }
         it.turn();
     }
-    assert!(!it.world.store.committer.lanes().holds_requests());
+    assert!(!it.world.store.lanes.holds_requests());
 }
 
 #[test]
@@ -160,12 +160,11 @@ fn nothing_is_held_back_from_a_stop_or_from_appends_that_need_a_checkpoint() {
         if stops {
             it.world.store.stop(it.world.now);
         } else {
-            let committer = &mut it.world.store.committer;
-            committer.wait_for(LaneIndex::FIRST, Lack::Checkpoint, 0, &mut Outputs::default());
+            it.world.first_lane().wait_for(Lack::Checkpoint, 0, &mut Outputs::default());
         }
         it.world.store.end_turn(it.world.now);
         it.world.store.take_requests(&mut it.asked);
-        assert!(!it.world.store.committer.lanes().holds_requests());
+        assert!(!it.world.store.lanes.holds_requests());
     }
 }
 

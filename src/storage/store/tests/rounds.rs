@@ -58,7 +58,7 @@ impl Busy {
             assert!(
                 turns < 100,
                 "appends wait for ever: {:?}",
-                self.world.store.committer.checkpointer()
+                self.world.store.lanes[LaneIndex::FIRST].checkpoints()
             );
         }
     }
@@ -157,7 +157,7 @@ fn a_single_large_batch_is_logged_unless_it_is_for_another_disk() {
         busy.append(9, 0, b"first");
         busy.world.settle();
         busy.append(9, 1, &[7; 20 * KIB]);
-        assert_eq!(busy.world.store.committer.is_deferring(busy.slot), disk == OTHER_DISK);
+        assert_eq!(busy.world.store.lane_of(busy.slot).rounds().has(busy.slot), disk == OTHER_DISK);
     }
 }
 
@@ -424,7 +424,7 @@ fn partitions_that_share_the_load_go_past_the_log_too() {
             busy.append(9, sequence, &[7; 1500]);
         }
     }
-    assert_eq!(slots.map(|slot| busy.world.store.committer.is_deferring(slot)), [true; 4]);
+    assert_eq!(slots.map(|slot| busy.world.store.lane_of(slot).rounds().has(slot)), [true; 4]);
     busy.end(2);
 }
 
@@ -437,7 +437,7 @@ fn a_partition_that_is_always_busy_does_not_fill_the_write_ahead_log() {
     let (mut deferred, mut live_bytes) = (0, 0);
     for sequence in 0..6000 {
         busy.append(9, sequence, &value);
-        deferred += u32::from(busy.world.store.committer.is_deferring(busy.slot));
+        deferred += u32::from(busy.world.store.lane_of(busy.slot).rounds().has(busy.slot));
         live_bytes = live_bytes.max(busy.world.store.wal().live_bytes());
         if sequence % 6 == 5 {
             busy.turn();
@@ -470,7 +470,7 @@ fn a_checkpoint_that_takes_long_costs_time_and_no_more() {
     let store = &mut busy.world.store;
     let commit_bytes = store.config.wal.commit_bytes_max;
     assert!(
-        !store.committer.has_state_room(0, commit_bytes, &store.table, &mut store.out),
+        !store.lanes[LaneIndex::FIRST].has_state_room(commit_bytes),
         "what is left is for checkpoints"
     );
     assert!(busy.world.first_lane().wal_mut().has_room(commit_bytes, Urgency::MakesRoom));
@@ -504,7 +504,7 @@ fn appends_that_fill_a_log_that_cannot_grow_during_a_checkpoint_wait_for_the_nex
         assert!(
             !busy.world.store.refuses(busy.slot, KIB),
             "{:?}",
-            busy.world.store.committer.checkpointer()
+            busy.world.store.lanes[LaneIndex::FIRST].checkpoints()
         );
         busy.turn();
     }

@@ -6,15 +6,14 @@
 
 use std::collections::VecDeque;
 
-use super::LaneIndex;
 use super::cadence::RoundQueue;
 use crate::log::{Log, LogCheckpoint, Place};
 use crate::partition::LogEnd;
-use crate::store::AppendError;
 use crate::store::append::PendingAnswer;
 use crate::store::output::Outputs;
 use crate::store::synced::{self, BatchOutline};
 use crate::store::table::{PartitionTable, StoredPartition};
+use crate::store::{AppendError, Owner};
 use crate::types::{Instant, Map, Offset, PartitionSequence};
 
 /// An append that is not yet durable.
@@ -26,6 +25,13 @@ pub(crate) struct PendingBatch {
     pub(crate) bytes: usize,
     pub(crate) end: LogEnd,
     pub(crate) answer: Option<PendingAnswer>,
+}
+
+impl PendingBatch {
+    /// Work that only waits until the partition is durable up to `end`.
+    pub(crate) fn without_bytes(end: LogEnd, answer: Option<PendingAnswer>) -> Self {
+        Self { place: end.place, bytes: 0, end, answer }
+    }
 }
 
 /// A batch and, unless it is a duplicate, its outline.
@@ -89,24 +95,27 @@ pub(super) struct RoundState {
     pub(super) segment: Offset,
 }
 
-/// The deferred batches of a shard.
+/// The deferred batches of a lane, and their rounds.
 #[derive(Debug, Default)]
-pub(super) struct Deferred {
+pub(crate) struct Rounds {
     pub(super) partitions: Map<u32, DeferredPartition>,
     pub(super) queues: Vec<RoundQueue>,
     pub(super) states: Map<u32, RoundState>,
     /// The bytes of all deferred batches.
     pub(super) bytes: usize,
+    /// Set while batches that are acknowledged from memory come fast enough to fill rounds.
+    pub(super) is_streaming: bool,
 }
 
-impl Deferred {
+impl Rounds {
     #[inline]
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.partitions.is_empty()
     }
 
+    /// Whether the write-ahead log lacks some of the partition's appends.
     #[inline]
-    pub(super) fn has(&self, slot: u32) -> bool {
+    pub(crate) fn has(&self, slot: u32) -> bool {
         !self.is_empty() && self.partitions.contains_key(&slot)
     }
 
@@ -115,13 +124,24 @@ impl Deferred {
         self.partitions.get(&slot).is_some_and(|it| it.group.is_some())
     }
 
+    /// Whether producers wait for the requests of `owner`.
+    pub(crate) fn waits_for(&self, owner: Owner) -> bool {
+        matches!(owner, Owner::Log(slot) | Owner::Move(slot) if self.is_syncing(slot))
+    }
+
+    /// The partitions whose segments a round is not known to have synced.
+    pub(super) fn syncing_slots(&self) -> impl Iterator<Item = &u32> {
+        let running = self.queues.iter().flat_map(|queue| &queue.syncing);
+        running.flat_map(|round| &round.slots[round.done..])
+    }
+
     /// The partitions with deferred batches, in no order.
     pub(super) fn slots(&self) -> impl Iterator<Item = u32> {
         self.partitions.keys().copied()
     }
 
     /// The number of deferred batches.
-    pub(super) fn waiting(&self) -> usize {
+    pub(crate) fn waiting(&self) -> usize {
         self.queues.iter().map(RoundQueue::batches).sum()
     }
 
@@ -134,10 +154,10 @@ impl Deferred {
         self.queues.iter().filter_map(|queue| queue.due).min()
     }
 
-    /// The index of the queue for a partition's log directory and lane. Each pair has its own, so
-    /// that a round waits only for its own disks.
+    /// The index of the queue for a partition's log directory. Each has its own, so that a round waits
+    /// only for its own disks.
     pub(super) fn queue_of(&self, partition: &StoredPartition) -> Option<usize> {
-        self.queues.iter().position(|it| (it.directory, it.lane) == key_of(partition))
+        self.queues.iter().position(|it| it.directory == partition.log.log_directory().index)
     }
 
     /// Defers a batch. `early` is the time of its acknowledgement from memory, if it has had one.
@@ -149,7 +169,7 @@ impl Deferred {
         early: Option<Instant>,
     ) {
         let queue = self.queue_of(partition).unwrap_or_else(|| {
-            self.queues.push(RoundQueue::new(key_of(partition)));
+            self.queues.push(RoundQueue::new(partition.log.log_directory().index));
             self.queues.len() - 1
         });
         let it = self.partitions.entry(slot).or_insert_with(|| {
@@ -222,8 +242,4 @@ impl Deferred {
         out.refuse(it.waiting.into_iter().filter_map(|(batch, _)| batch.answer), error);
         true
     }
-}
-
-fn key_of(partition: &StoredPartition) -> (usize, LaneIndex) {
-    (partition.log.log_directory().index, partition.lane())
 }
