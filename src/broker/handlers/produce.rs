@@ -37,7 +37,10 @@ use crate::request::error::{
 };
 use crate::request::leader_hints::LeaderHints;
 use crate::request::{AcknowledgedTopic, TopicUse};
-use crate::store::{Acks, AppendAnswer, AppendError, Appended, Batch, Outcome, Reply, Store};
+use crate::store::{
+    Acks, AppendAnswer, AppendClass, AppendError, AppendRequest, Appended, Batch, Outcome, Reply,
+    Store,
+};
 use crate::types::{
     ClientFault, ConnectionId, Instant, NodeId, PartitionIndex, Timestamp, TopicPartition, Uuid,
 };
@@ -473,7 +476,8 @@ impl Produce {
         let batch = Batch { header: &header, body, log_append_time };
         let is_silent = self.is_silent();
         let answer_to = if is_silent { ctx.silent_reply(connection) } else { reply };
-        match ctx.service.store_mut().append(slot, &batch, Some(answer_to), ctx.now) {
+        let request = AppendRequest::borrowed(AppendClass::Ordinary, batch, Some(answer_to));
+        match ctx.service.store_mut().append(slot, &request, ctx.now) {
             Outcome::Answered(answer) => Some(self.outcome(answer)),
             Outcome::Pending if is_silent => {
                 ctx.silent_appends += 1;

@@ -12,8 +12,8 @@ use crate::log::{FoundBatch, Parts, ReadError, ReadLimits, RunSearch, TimestampT
 use crate::partition::{Partition, ReplicaRole, Timeline, Waiter};
 use crate::planted::{Bug, planted};
 use crate::store::{
-    AppendError, DeleteError, Deletion, Outcome, ReadAnswer, ReadDone, ReadFailure, ReadOutcome,
-    Reply,
+    AppendClass, AppendError, AppendRequest, Batch, DeleteError, Deletion, Outcome, ReadAnswer,
+    ReadDone, ReadFailure, ReadOutcome, Reply,
 };
 use crate::trace::Event;
 use crate::types::{LeaderEpoch, Offset, TopicPartition};
@@ -25,8 +25,9 @@ impl Partitions<'_> {
         let Some(slot) = self.store.slot(id) else { return not_here(&ask, self.is_offline(id)) };
         match ask {
             Ask::Append { header, body, log_append_time } => {
-                let batch = crate::store::Batch { header: &header, body: &body, log_append_time };
-                appended(self.store.append_or_queue(slot, &batch, &body, reply, self.now))
+                let batch = Batch { header: &header, body: &body, log_append_time };
+                let request = AppendRequest::kept(AppendClass::Ordinary, batch, &body, reply);
+                appended(self.store.append(slot, &request, self.now))
             }
             Ask::EndTransaction(marker) => {
                 appended(self.store.end_transaction(slot, marker, reply, self.now))
@@ -86,7 +87,9 @@ impl Partitions<'_> {
                 Some(AppendError::SchemasUnavailable.into())
             }
             Ask::AppendConditionally { header, body } => {
-                appended(self.store.append_conditionally(slot, &header, &body, reply, self.now))
+                let batch = Batch { header: &header, body: &body, log_append_time: None };
+                let request = AppendRequest::kept(AppendClass::Conditional, batch, &body, reply);
+                appended(self.store.append(slot, &request, self.now))
             }
             Ask::ReadFromRack { rack, read } => self.read_from_rack(slot, &rack, &read, reply),
             Ask::ReadRange(range) => match self.store.read_range(slot, *range, reply) {

@@ -15,7 +15,7 @@ use crate::plan::{Feature, RunKind};
 use crate::record::{BatchBuilder, BatchOptions, HEADER_BYTES, NewRecord};
 use crate::report::Violation;
 use crate::shard::{Input, ReplicationInput};
-use crate::store::{Batch, Outcome};
+use crate::store::{AppendClass, AppendRequest, Batch, Outcome};
 use crate::types::{Offset, TopicPartition};
 
 /// The `Identity::client` of records that come from a simulated other leader. The numbers from
@@ -196,7 +196,10 @@ impl World {
         let mut bytes = Vec::new();
         let header = builder.finish(&mut bytes).expect("a small batch");
         let batch = Batch { header: &header, body: &bytes[HEADER_BYTES..], log_append_time: None };
-        if store.append_as_follower(slot, &batch, now) == Outcome::Pending {
+        let class =
+            AppendClass::Follower { after: store.partition(slot).end().offset, is_bulk: false };
+        if store.append(slot, &AppendRequest::borrowed(class, batch, None), now) == Outcome::Pending
+        {
             peers.sent.push((base_offset, identity));
         }
         self.plan_turn_end(shard);

@@ -1,6 +1,7 @@
 //! The inputs and results of an append, and the checks of a batch against its partition.
 
 use super::{Reply, copies};
+use crate::io::MemoryRange;
 use crate::partition::{Marker, MarkerFenced, Partition, ProducerBatch, SequenceCheck};
 use crate::record::BatchHeader;
 use crate::types::{Instant, LeaderEpoch, NodeId, Offset, ProducerEpoch, Timestamp};
@@ -84,9 +85,34 @@ pub struct Batch<'a> {
     pub log_append_time: Option<Timestamp>,
 }
 
+/// The input of [`Store::append`](super::Store::append).
+#[derive(Clone, Copy, Debug)]
+pub struct AppendRequest<'a> {
+    pub(super) class: AppendClass,
+    pub(super) batch: Batch<'a>,
+    pub(super) reply: Option<Reply>,
+    /// The batch's body, in memory that outlives the call.
+    pub(super) kept_body: Option<&'a MemoryRange>,
+}
+
+impl<'a> AppendRequest<'a> {
+    /// A batch that stays with the caller if it finds no room. Without a `reply`, no event follows.
+    #[inline]
+    pub fn borrowed(class: AppendClass, batch: Batch<'a>, reply: Option<Reply>) -> Self {
+        Self { class, batch, reply, kept_body: None }
+    }
+
+    /// A batch that the store queues if it finds no room, and checks when it gets room. `body` has the
+    /// same bytes as `batch.body`.
+    #[inline]
+    pub fn kept(class: AppendClass, batch: Batch<'a>, body: &'a MemoryRange, reply: Reply) -> Self {
+        Self { class, batch, reply: Some(reply), kept_body: Some(body) }
+    }
+}
+
 /// The kind of an append, which decides its checks and whether a full device refuses it.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum AppendClass {
+pub enum AppendClass {
     Ordinary,
     /// A batch that may be appended only at the base offset and in the leader epoch of its header.
     Conditional,

@@ -1,7 +1,7 @@
 //! The append path. An append reserves room first; after that, only a disk failure can fail it. It
 //! is acknowledged when its commit is durable, or earlier with `ack.durability=memory`.
 
-use super::append::AppendClass;
+use super::append::{AppendClass, AppendRequest};
 use super::lane::{Commit, Lack, Lane, LaneIndex, PendingBatch, Queued, ReserveKind, is_bulk};
 use super::table::Claim;
 use super::{AppendError, Appended, Batch, Outcome, Owner, Reply, Store, StoreEvent, copies};
@@ -14,31 +14,16 @@ use crate::wal::{EntryKind, Logged};
 
 /// Allowance for the entry headers, blocks and chunks that appends need beyond their own bytes.
 const ROOM_SLACK_BYTES: usize = 64 << 10;
-impl Store {
-    /// Appends a batch to the partition with the index `slot`. Without a `reply`, no completion
-    /// event is emitted.
-    #[inline]
-    pub fn append(
-        &mut self,
-        slot: u32,
-        batch: &Batch<'_>,
-        reply: Option<Reply>,
-        now: Now,
-    ) -> Outcome {
-        self.append_as(&AppendClass::Ordinary, slot, batch, reply, now)
-    }
 
-    /// Appends a batch whose body another core has copied, or queues it until there is room.
-    pub fn append_or_queue(
-        &mut self,
-        slot: u32,
-        batch: &Batch<'_>,
-        body: &MemoryRange,
-        reply: Reply,
-        now: Now,
-    ) -> Outcome {
-        let kept = || body.clone();
-        self.append_or_queue_as(&AppendClass::Ordinary, slot, batch, kept, Some(reply), now)
+impl Store {
+    /// Appends a batch to the partition with the index `slot`.
+    #[inline]
+    pub fn append(&mut self, slot: u32, request: &AppendRequest<'_>, now: Now) -> Outcome {
+        let AppendRequest { class, batch, reply, kept_body } = request;
+        match *kept_body {
+            Some(body) => self.append_or_queue_as(class, slot, batch, || body.clone(), *reply, now),
+            None => self.append_as(class, slot, batch, *reply, now),
+        }
     }
 
     /// Appends a marker, or queues it until there is room.
@@ -53,39 +38,6 @@ impl Store {
         let batch = Batch { header: &header, body: &body, log_append_time: None };
         let kept = || MemoryRange::copy_of(&body);
         self.append_or_queue_as(&AppendClass::Marker(marker), slot, &batch, kept, Some(reply), now)
-    }
-
-    /// As [`Store::append_or_queue`], for a coordinator's record that ends an open transaction.
-    pub fn append_decision(
-        &mut self,
-        slot: u32,
-        batch: &Batch<'_>,
-        body: &MemoryRange,
-        reply: Reply,
-        now: Now,
-    ) -> Outcome {
-        let kept = || body.clone();
-        self.append_or_queue_as(&AppendClass::Decision, slot, batch, kept, Some(reply), now)
-    }
-
-    /// As [`Store::append_or_queue`], but only at the base offset and in the leader epoch of
-    /// `header`. A queued batch is checked when it gets room.
-    pub fn append_conditionally(
-        &mut self,
-        slot: u32,
-        header: &BatchHeader,
-        body: &MemoryRange,
-        reply: Reply,
-        now: Now,
-    ) -> Outcome {
-        let (batch, kept) = (Batch { header, body, log_append_time: None }, || body.clone());
-        self.append_or_queue_as(&AppendClass::Conditional, slot, &batch, kept, Some(reply), now)
-    }
-
-    /// Appends one batch with the offsets and the epoch that its leader gave it.
-    pub fn append_as_follower(&mut self, slot: u32, batch: &Batch<'_>, now: Now) -> Outcome {
-        let after = self.table[slot].end().offset;
-        self.append_as(&AppendClass::Follower { after, is_bulk: false }, slot, batch, None, now)
     }
 
     /// Appends one partition's validated batches from a fetch response of `response_bytes`. Batches

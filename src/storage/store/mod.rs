@@ -69,7 +69,9 @@ use crate::planted::{Bug, planted};
 use crate::types::{Instant, Now, Offset, ShardId};
 use crate::wal::WalLimits;
 
-pub use self::append::{AppendAnswer, AppendError, Appended, Batch, Outcome};
+pub use self::append::{
+    AppendAnswer, AppendClass, AppendError, AppendRequest, Appended, Batch, Outcome,
+};
 pub use self::copies::COPIED_OFFSETS_BELOW;
 pub use self::directories::{DirectorySpace, RESERVE_PREFIX, RESERVE_SHARDS_MAX};
 pub use self::disk_work::DiskWork;

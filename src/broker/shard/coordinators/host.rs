@@ -26,7 +26,9 @@ use crate::planted::{Bug, planted};
 use crate::record::{BatchBuilder, BatchHeader, BatchOptions, HEADER_BYTES, NewRecord};
 use crate::request::CoordinatorKind;
 use crate::shard::Effects;
-use crate::store::{AppendAnswer, AppendError, Batch, Destination, Outcome, Reply, Store};
+use crate::store::{
+    AppendAnswer, AppendClass, AppendError, AppendRequest, Batch, Destination, Outcome, Reply,
+};
 use crate::types::{Now, Offset, TopicPartition};
 
 /// Limit on the bytes of coordinator appends that wait for room in the store. Further appends are
@@ -257,9 +259,9 @@ impl CoordinatorHost<'_> {
         };
         let batch = Batch { header: &header, body: &body, log_append_time: None };
         let reply = self.reply_to_host(Wait::Append(id, append, 0));
-        let store_append =
-            if is_decision { Store::append_decision } else { Store::append_or_queue };
-        match store_append(self.service.store_mut(), slot, &batch, &body, reply, now) {
+        let class = if is_decision { AppendClass::Decision } else { AppendClass::Ordinary };
+        let request = AppendRequest::kept(class, batch, &body, reply);
+        match self.service.store_mut().append(slot, &request, now) {
             Outcome::Pending => None,
             Outcome::NoRoom => {
                 self.coordinators.queued_bytes += body.len();

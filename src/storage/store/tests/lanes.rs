@@ -66,7 +66,11 @@ impl TwoDisks {
         let (header, body) = self.world.batch_of(9, sequence, &[7; KIB]);
         let batch = Batch { header: &header, body: &body, log_append_time: None };
         let reply = Reply::to_request(ShardId::FIRST, 0, 0);
-        self.world.store.append_or_queue(self.slots[disk], &batch, &body, reply, self.world.now)
+        self.world.store.append(
+            self.slots[disk],
+            &AppendRequest::kept(AppendClass::Ordinary, batch, &body, reply),
+            self.world.now,
+        )
     }
 
     fn answers(&mut self) -> Vec<Result<i64, AppendError>> {
@@ -137,7 +141,11 @@ fn a_partition_that_changed_its_lane_while_empty_takes_a_large_first_batch() {
     let (header, body) = it.world.batch_of(9, 0, &[7; 6 * KIB]);
     let batch = Batch { header: &header, body: &body, log_append_time: None };
     let reply = Reply::to_request(ShardId::FIRST, 0, 0);
-    it.world.store.append_or_queue(slot, &batch, &body, reply, it.world.now);
+    it.world.store.append(
+        slot,
+        &AppendRequest::kept(AppendClass::Ordinary, batch, &body, reply),
+        it.world.now,
+    );
     assert_eq!(it.answers(), [Ok(0)]);
 }
 
@@ -297,7 +305,9 @@ fn the_condition_of_a_queued_append_is_checked_when_it_gets_room() {
         header.base_offset = crate::types::Offset::new(offset);
         header.leader_epoch = crate::types::LeaderEpoch::new(epoch);
         let reply = Reply::to_request(ShardId::FIRST, 0, 0);
-        let outcome = it.world.store.append_conditionally(slot, &header, &body, reply, now);
+        let batch = Batch { header: &header, body: &body, log_append_time: None };
+        let request = AppendRequest::kept(AppendClass::Conditional, batch, &body, reply);
+        let outcome = it.world.store.append(slot, &request, now);
         assert_eq!(outcome, Outcome::NoRoom);
     }
     it.hung = None;

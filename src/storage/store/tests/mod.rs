@@ -186,7 +186,11 @@ impl World {
     fn append_of(&mut self, id: i64, slot: u32, base_sequence: i32, value: &[u8]) -> Outcome {
         let (header, body) = self.batch_of(id, base_sequence, value);
         let batch = Batch { header: &header, body: &body, log_append_time: None };
-        self.store.append(slot, &batch, None, self.now)
+        self.store.append(
+            slot,
+            &AppendRequest::borrowed(AppendClass::Ordinary, batch, None),
+            self.now,
+        )
     }
 
     /// The header and body of a batch with one record.
@@ -326,7 +330,11 @@ fn appends_that_wait_in_the_store_are_refused_on_a_full_device_too() {
     let (header, body) = world.batch_of(9, 0, &[7; KIB]);
     let reply = Reply::to_request(ShardId::FIRST, 0, 0);
     let batch = Batch { header: &header, body: &body, log_append_time: None };
-    let outcome = world.store.append_or_queue(slot, &batch, &body, reply, world.now);
+    let outcome = world.store.append(
+        slot,
+        &AppendRequest::kept(AppendClass::Ordinary, batch, &body, reply),
+        world.now,
+    );
     assert_eq!(outcome, Outcome::NoRoom);
     let is_refused = (0..1000).any(|_| {
         world.turn();

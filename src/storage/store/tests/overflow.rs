@@ -121,7 +121,14 @@ fn a_batch_that_is_larger_than_the_room_that_is_left_is_refused_too() {
         Batch { header: &header, body: &body, log_append_time: None },
         Reply::to_request(ShardId::FIRST, 0, 0),
     );
-    assert_eq!(world.store.append_or_queue(slot, &batch, &body, reply, world.now), Outcome::NoRoom);
+    assert_eq!(
+        world.store.append(
+            slot,
+            &AppendRequest::kept(AppendClass::Ordinary, batch, &body, reply),
+            world.now
+        ),
+        Outcome::NoRoom
+    );
     let is_refusal =
         |it: &StoreEvent| matches!(it, StoreEvent::Appended(_, Err(AppendError::StorageFull)));
     for (seconds, is_refused) in [(20, false), (15, true)] {

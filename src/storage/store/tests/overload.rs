@@ -36,7 +36,11 @@ fn a_request_gets_its_turn_although_other_cores_keep_the_queue_filled() {
         for sequence in sequences.by_ref().take(20) {
             let (header, body) = world.batch_of(9, sequence, &[7; 3 * KIB]);
             let batch = Batch { header: &header, body: &body, log_append_time: None };
-            let _ = world.store.append_or_queue(slot, &batch, &body, reply, world.now);
+            let _ = world.store.append(
+                slot,
+                &AppendRequest::kept(AppendClass::Ordinary, batch, &body, reply),
+                world.now,
+            );
         }
         world.turn();
         assert!(world.store.lanes[LaneIndex::FIRST].admission().has_queued());

@@ -22,7 +22,11 @@ impl World {
         let (header, body) = self.batch_of(9, sequence, b"value");
         let batch = Batch { header: &header, body: &body, log_append_time: None };
         let reply = Reply { acks, ..Reply::to_request(ShardId::FIRST, 0, 0) };
-        if let Outcome::Answered(answer) = self.store.append(0, &batch, Some(reply), self.now) {
+        if let Outcome::Answered(answer) = self.store.append(
+            0,
+            &AppendRequest::borrowed(AppendClass::Ordinary, batch, Some(reply)),
+            self.now,
+        ) {
             return vec![Err(answer.unwrap_err())];
         }
         self.acknowledgements()

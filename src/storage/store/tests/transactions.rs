@@ -5,6 +5,12 @@ use super::*;
 const REPLY: Reply = Reply::to_request(ShardId::FIRST, 0, 0);
 
 impl World {
+    fn follow(&mut self, slot: u32, batch: Batch<'_>) -> Outcome {
+        let after = self.store.partition(slot).end().offset;
+        let class = AppendClass::Follower { after, is_bulk: false };
+        self.store.append(slot, &AppendRequest::borrowed(class, batch, None), self.now)
+    }
+
     fn open_transaction(&mut self, slot: u32, id: i64, sequence: i32) {
         let (mut header, body) = self.batch_of(id, sequence, b"value");
         header.attributes = header.attributes.with_transactional(true);
@@ -12,7 +18,11 @@ impl World {
         let guard = producers.begin_verification(header.producer_id, header.producer_epoch);
         producers.verified(guard, false);
         let batch = Batch { header: &header, body: &body, log_append_time: None };
-        self.store.append_or_queue(slot, &batch, &body, REPLY, self.now);
+        self.store.append(
+            slot,
+            &AppendRequest::kept(AppendClass::Ordinary, batch, &body, REPLY),
+            self.now,
+        );
         self.settle();
     }
 
@@ -66,7 +76,7 @@ fn a_new_leader_has_room_for_the_markers_of_transactions_that_it_has_copied() {
         header.attributes = header.attributes.with_transactional(true);
         header.base_offset = world.store.partition(slot).end().offset;
         let batch = Batch { header: &header, body: &body, log_append_time: None };
-        if world.store.append_as_follower(slot, &batch, world.now) != Outcome::Pending {
+        if world.follow(slot, batch) != Outcome::Pending {
             break;
         }
         world.settle();
@@ -161,7 +171,7 @@ fn the_high_watermark_of_a_memory_topic_passes_a_transactional_batch_only_on_dis
         header.attributes = header.attributes.with_transactional(is_transactional);
         header.base_offset = world.store.partition(slot).end().offset;
         let batch = Batch { header: &header, body: &body, log_append_time: None };
-        world.store.append_as_follower(slot, &batch, world.now);
+        world.follow(slot, batch);
         world.store.partition(slot).high_watermark().offset.get()
     };
     assert_eq!([append(1, false), append(2, true), append(3, false)], [1, 1, 1]);

@@ -100,7 +100,11 @@ impl Follower {
         let guard = producers.begin_verification(header.producer_id, header.producer_epoch);
         producers.verified(guard, false);
         let batch = Batch { header, body, log_append_time: None };
-        let outcome = self.store.append(0, &batch, None, self.now);
+        let outcome = self.store.append(
+            0,
+            &AppendRequest::borrowed(AppendClass::Ordinary, batch, None),
+            self.now,
+        );
         self.settle();
         outcome
     }
