@@ -34,8 +34,8 @@ fn layers_purity_unsafe_code_function_sizes_and_names_follow_the_rules() {
 }
 
 #[test]
-fn few_files_have_the_methods_of_one_type() {
-    assert_eq!(spread::findings(&source::all()), [""; 0]);
+fn the_largest_types_gain_no_methods() {
+    assert_eq!(spread::findings(&source::all(), spread::LARGEST), [""; 0]);
 }
 
 #[test]
@@ -167,13 +167,19 @@ fn the_rules_find_what_they_look_for() {
 }
 
 #[test]
-fn the_rule_for_types_finds_a_file_too_many_and_a_borrower() {
+fn the_rule_for_types_finds_a_method_too_many_and_a_borrower() {
     let file = |text: &str| Source::from_text("src/broker/shard/example.rs", text);
-    for (name, max) in [("Shard", 10), ("Store", 5), ("Other", 10)] {
-        let text = format!("impl {name} {{ fn f(other: &{name}) {{}} }}");
-        let impls: Vec<_> = (0..=max).map(|_| file(&text)).collect();
-        assert_eq!([&impls[..max], &impls].map(|it| spread::findings(it).len()), [0, 1], "{name}");
-    }
+    let findings = |methods: usize, largest| {
+        let first =
+            file("impl Shard { fn f(other: &Shard) {} } impl Drop for Shard { fn drop() {} }");
+        let rest = file(&format!("impl Shard {{ {} }}", "fn f() {}".repeat(methods - 1)));
+        spread::findings(&[first, rest], largest).len()
+    };
+    assert_eq!([80, 81].map(|methods| findings(methods, &[])), [0, 1]);
+    assert_eq!(
+        [89, 90, 91].map(|methods| findings(methods, &[("broker", "Shard", 90)])),
+        [1, 0, 1]
+    );
     let borrower = file("fn f(it: &mut Shard) {} struct Host<'a>(&'a super::Shard);");
-    assert_eq!(spread::findings(&[borrower]).len(), 2);
+    assert_eq!(spread::findings(&[borrower], &[]).len(), 2);
 }
