@@ -143,7 +143,8 @@ pub enum Outcome {
     Answered(AppendAnswer),
     /// Appended; `StoreEvent::Appended` follows.
     Pending,
-    /// Nothing was appended for lack of room. Retry after `StoreEvent::Room`.
+    /// Nothing was appended for lack of room. A borrowed batch may be tried again after
+    /// `StoreEvent::Room`. A kept one is queued, and `StoreEvent::Appended` follows.
     NoRoom,
 }
 

@@ -71,7 +71,7 @@ impl CommitLog {
         self.wal.durable_lsn() >= lsn || self.is_closed
     }
 
-    /// Whether this is a lane whose commit waits for disk space.
+    /// Whether this is another lane than the first, whose commit waits for disk space.
     pub(super) fn is_stuck(&self) -> bool {
         self.directory != FIRST && !self.is_closed && self.wal.is_refused()
     }

@@ -82,8 +82,8 @@ impl LaneIndex {
 ///
 /// A batch passes through these calls:
 ///
-/// 1. [`Lane::admit`] finds room for it, and chooses between the write-ahead log and a round. A batch
-///    without room waits in the lane's [`Admission`].
+/// 1. [`Lane::defers`] chooses between the write-ahead log and a round, and [`Lane::admit`] finds
+///    room for it. A batch without room waits in the lane's [`Admission`].
 /// 2. [`Lane::append`] stages its entry in the log, or leaves it in the partition's tail for a round.
 /// 3. At the end of the turn, [`Lane::continue_rounds`] syncs the segments of a round, and then stages
 ///    its entries. [`Lane::begin_commit`] writes all staged entries at once.
@@ -99,7 +99,7 @@ impl LaneIndex {
 /// | open | its log is created | are taken, or wait for room |
 /// | full | the device refused a commit, until it has space | are refused, but for those of `full.rs` |
 /// | stalled | its disk completes nothing, until it does | are taken while there is room, then refused |
-/// | closed | its directory failed, for good | have failed |
+/// | closed | its directory failed, or had no space for a log; for good | have failed, or go to the first lane |
 #[derive(Debug)]
 pub(super) struct Lane {
     index: LaneIndex,
@@ -207,16 +207,17 @@ impl Lane {
 
     /// Moves the held requests that may start now to `ready`. Clients wait for the partitions that
     /// a round syncs, and for the owners that `is_awaited` accepts, so their requests are not paced.
+    /// `None` means that no client waits for any.
     pub(super) fn release_requests(
         &mut self,
         is_awaited: Option<impl Fn(Owner) -> bool>,
         ready: &mut Vec<DiskRequest>,
     ) {
         let scheduler = self.budget.scheduler_mut();
-        if !self.rounds.is_empty() || is_awaited.is_some() {
+        if let Some(is_awaited) = is_awaited {
             let is_urgent = |owner| {
                 let owner = Owner::decode(owner);
-                self.rounds.waits_for(owner) || is_awaited.as_ref().is_some_and(|it| it(owner))
+                self.rounds.waits_for(owner) || is_awaited(owner)
             };
             scheduler.promote(is_urgent, ready);
         }

@@ -288,8 +288,13 @@ impl Lane {
         let SyncGroup { mut batches, progress, block, state, .. } =
             it.group.take().expect("it syncs");
         // A duplicate has no entry of its own, so no later commit would answer it.
+        let synced_count = batches.len();
         batches
             .extend(std::iter::from_fn(|| it.waiting.pop_front_if(|(batch, _)| batch.bytes == 0)));
+        if batches.len() > synced_count {
+            // Duplicates alone may have filled the next round, which now never begins.
+            self.admission.release();
+        }
         let (partition, queue) = (table.change(slot), &mut self.rounds.queues[it.queue]);
         let entry = partition.next_entry(EntryKind::Synced, progress.synced);
         let mut logged = self.log.log_urgent(&entry, payload);

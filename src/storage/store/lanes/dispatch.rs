@@ -23,7 +23,7 @@ impl Lanes {
         is_urgent: Option<impl Fn(u32) -> bool>,
         ready: &mut Vec<DiskRequest>,
     ) {
-        let may_be_awaited = is_urgent.is_some() || self.are_several();
+        let may_be_awaited = is_urgent.is_some() || self.has_deferred();
         for at in 0..self.all.len() {
             let (before, rest) = self.all.split_at_mut(at);
             let (lane, after) = rest.split_first_mut().expect("it is a lane's index");

@@ -60,6 +60,9 @@ impl Lanes {
         for slot in std::mem::take(&mut self.unsettled) {
             if table.has_claim(slot, Claim::LaneChange) {
                 self.settle_lane(slot, is_stopping, table);
+            } else {
+                // The partition is gone, and its held-back appends still need their refusal.
+                self.release_appends();
             }
         }
     }

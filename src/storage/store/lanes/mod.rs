@@ -10,8 +10,8 @@
 //! - A partition logs to the first lane or to that of its own directory. A lost disk therefore
 //!   takes no other disk's records with it.
 //! - A partition changes lanes only while all its entries are durable, so replay finds no gap.
-//! - A lane writes commits and checkpoints only after the first lane has made its claim durable, and
-//!   the fences of this run with it.
+//! - Any other lane writes commits and checkpoints only after the first has made its claim durable,
+//!   and the fences of this run with it.
 //! - The first lane keeps the fences until no lane needs the logs of previous runs.
 
 mod checkpoints;
