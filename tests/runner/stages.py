@@ -17,7 +17,8 @@ GATE_ROW, ALL_ROW = "gate", "all"
 
 MKFS = ("mkfs.ext4", "mkfs.xfs", "mkfs.btrfs")
 RUST_TESTS = "python3 -B tests/runner/rust_tests.py"
-CLIPPY = "cargo clippy --workspace --locked --all-features"
+# Incremental checks make a first run longer, and that is the longest.
+CLIPPY = "CARGO_INCREMENTAL=0 cargo clippy --workspace --locked --all-features"
 # The modules of tests/library that ask the classes of Kafka and Avro.
 ORACLES = (
     "protocol::definitions::", "protocol::hostile::", "protocol::judged::", "protocol::second_opinion::",
