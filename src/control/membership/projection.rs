@@ -6,14 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::metadata::{
-    Broker, DirectoryState, Image, MetadataRecord, PartitionState, Topic, resource_type,
+    Broker, DirectoryState, Image, MetadataRecord, PRODUCER_ID_STEP, PartitionState, Topic,
+    resource_type,
 };
 use crate::planted::{Bug, planted};
 use crate::types::{CollectTree as _, NodeId, PartitionIndex, TopicPartition, Uuid};
-
-/// A member needs the next producer id only to compare it with the fence of a restore, which is a
-/// multiple of this step. Smaller changes are not worth a journal entry on each broker.
-const PRODUCER_ID_STEP: i64 = 1 << 30;
 
 /// Returns the records that remove from `local` the topics that the cluster no longer has. They
 /// must be applied as a separate entry before the other changes, because a new topic may reuse a
@@ -76,6 +73,8 @@ impl Projection<'_> {
         let Self { local, cluster, previous, .. } = self;
         let mut out = Vec::from_iter((!local.is_member).then_some(MetadataRecord::Joined));
         self.nodes(&mut out);
+        // A member needs the next producer id only to compare it with the fence of a restore.
+        // Changes within a step are not worth a journal entry on each broker.
         let next = cluster.next_producer_id;
         if next.get() / PRODUCER_ID_STEP > local.next_producer_id.get() / PRODUCER_ID_STEP {
             out.push(MetadataRecord::ProducerIds { next });

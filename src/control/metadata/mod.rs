@@ -16,6 +16,7 @@ mod kafka;
 mod log_cuts;
 mod maps;
 mod node;
+mod producer_jumps;
 mod quota;
 mod record;
 mod redaction;
@@ -49,6 +50,7 @@ pub(crate) use self::node::described;
 pub use self::node::{
     Broker, ControllerNode, DirectoryState, FeatureRanges, RESTORED_EPOCH, UNASSIGNED_DIRECTORY,
 };
+pub(crate) use self::producer_jumps::PRODUCER_ID_STEP;
 pub use self::quota::{QuotaEntity, QuotaValue, Quotas};
 pub use self::record::{LogIndex, MetadataRecord, NO_LEADER, PartitionState};
 pub use self::redaction::shown_setting;

@@ -44,7 +44,12 @@ impl TieringHost<'_> {
         let writer = self.tiering.backup.as_mut().expect("it has asked");
         let image = &self.view.image;
         let unknown = |bytes: &[u8]| unknown_topics(bytes, image);
-        match writer.completed(result, self.now.timestamp, image.next_producer_id, unknown) {
+        match writer.completed(
+            result,
+            self.now.timestamp,
+            image.producer_id_before_jumps(),
+            unknown,
+        ) {
             Ok(Some(op)) => self.ask_bucket(Recipient::Backup, op),
             Ok(None) => self.tiering.backup_clock.round_completed(self.now.instant),
             Err(problem) => self.effects.log(Event::BucketProblem(problem)),
@@ -105,7 +110,7 @@ impl TieringHost<'_> {
         let led = self.led_schemas().map(|(tenure, partition)| {
             let facts = SchemaLogFacts {
                 now: self.now.timestamp,
-                next_producer_id: self.view.image.next_producer_id,
+                next_producer_id: self.view.image.producer_id_before_jumps(),
                 start: partition.log_start(),
                 first_dirty: partition.first_dirty_offset,
                 last_stable: partition.last_stable().offset,
@@ -203,7 +208,7 @@ fn unknown_topics(backup: &[u8], image: &Image) -> Option<Vec<Uuid>> {
     let entry = JournalEntry::decode(&ClusterBackup::decode(backup).ok()?.entry)?;
     let earlier = Image::new(image.cluster_id).apply(&entry).ok()?;
     // Only a restore or a recovery reaches the backup's id, and then an operator chose the metadata.
-    if image.next_producer_id >= earlier.next_producer_id {
+    if image.producer_id_before_jumps() >= earlier.next_producer_id {
         return Some(Vec::new());
     }
     let tiered = earlier.topics().filter(|it| asks_for_tiering(&it.settings)).map(|it| it.id);

@@ -88,7 +88,7 @@ impl TieringHost<'_> {
             (&self.view.image, &mut self.tiering.deletions);
         let facts = PurgeFacts {
             now: self.now.instant,
-            next_producer_id: image.next_producer_id,
+            next_producer_id: image.producer_id_before_jumps(),
             deleted: folders,
         };
         let purge = purge.as_mut().expect("it has asked");

@@ -128,7 +128,8 @@ impl TieringHost<'_> {
     }
 
     pub(super) fn fence_answered(&mut self, result: BucketResult) {
-        let (fence, next) = (&mut self.tiering.trust.fence, self.view.image.next_producer_id);
+        let (fence, next) =
+            (&mut self.tiering.trust.fence, self.view.image.producer_id_before_jumps());
         fence.completed(result, next, self.now.instant, self.settings.interval);
         if fence.is_replaced() {
             self.effects.log(Event::BucketProblem(REPLACED.to_owned()));

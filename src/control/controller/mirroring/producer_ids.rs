@@ -47,10 +47,10 @@ pub(super) fn decide(image: &Image, changes: &[MirrorChange]) -> Vec<MetadataRec
         }
     }
     let next = firsts.values().max().map(|it| ProducerId::new(*it));
-    let raise = next.filter(|it| *it > image.next_producer_id);
+    let raise = next.map(|next| image.skip_producer_ids(next)).unwrap_or_default();
     let marks = firsts.into_iter().map(|(topic, first)| {
         let (name, value) = (TopicMirror::FIRST_PRODUCER, first.to_string());
         MetadataRecord::setting(resource_type::TOPIC, topic, name, Some(&value))
     });
-    raise.map(|next| MetadataRecord::ProducerIds { next }).into_iter().chain(marks).collect()
+    raise.into_iter().chain(marks).collect()
 }

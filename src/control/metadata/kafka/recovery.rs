@@ -59,6 +59,7 @@ impl Image {
         }
         let next = self.next_producer_id.get().saturating_add(PRODUCER_ID_LEAP);
         image.next_producer_id = ProducerId::new(next);
+        image.forget_producer_jumps();
         image.kafka_records()
     }
 }

@@ -9,8 +9,8 @@ use crate::types::{ProducerId, Timestamp};
 
 const HEARTBEAT_MAGIC: u64 = u64::from_le_bytes(*b"MILLBEAT");
 const FENCE_MAGIC: u64 = u64::from_le_bytes(*b"MILLFENC");
-/// No cluster hands out this many producer ids between two backups. A member's local image
-/// follows the next id in steps of the same size (`membership/projection.rs`).
+/// No cluster hands out this many producer ids between two backups. A mirror's switch may skip
+/// more, and keeps clear of the fence (`metadata/producer_jumps.rs`).
 const PRODUCER_ID_STEP: i64 = 1 << 30;
 
 fn seal_numbers<const N: usize>(magic: u64, numbers: [u64; N]) -> Vec<u8> {
@@ -46,8 +46,9 @@ impl Heartbeat {
     }
 }
 
-/// The first producer id of the cluster that was restored last. A broker whose next id is lower
-/// belongs to a lost cluster: it takes no writes, and changes nothing in the bucket.
+/// The first producer id of the cluster that was restored last. A broker whose next id is lower,
+/// without the jumps of mirrors' switches, belongs to a lost cluster: it takes no writes, and
+/// changes nothing in the bucket.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct RestoreFence(pub ProducerId);
 

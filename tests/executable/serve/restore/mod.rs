@@ -6,6 +6,7 @@ mod losses;
 mod moments;
 mod ownership;
 mod pages;
+mod producer_ids;
 mod read_only;
 
 use std::fs;
