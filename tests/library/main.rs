@@ -6,6 +6,7 @@ mod config;
 mod dead_letters;
 mod groups;
 mod manual;
+mod offset_history;
 mod protocol;
 mod record;
 mod schemas;

@@ -7,8 +7,11 @@ use super::{RestorePlan, RestoredTopic};
 use crate::config::asks_for_tiering;
 use crate::log::LeaderEpochs;
 use crate::metadata::Image;
-use crate::tier::{EndMarks, OffsetsVersion, VersionName};
+use crate::tier::{EndMarks, LeaderEnd, OffsetsVersion, VersionName};
 use crate::types::{Offset, PartitionIndex, Timestamp, TopicPartition};
+
+/// The name of what holds the groups back, if the backup of the metadata is older than the offsets.
+const UNKNOWN_TOPIC: &str = "a topic that is newer than the backup";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OffsetsChoice {
@@ -21,7 +24,7 @@ pub enum OffsetsChoice {
 pub struct RestoredMoment {
     /// The time of the newest version that is used, by its coordinator's clock.
     pub taken_at: Option<Timestamp>,
-    /// The partition that rules out the next version, as `TOPIC-INDEX`.
+    /// What rules out the next version: a partition as `TOPIC-INDEX`, or an unknown topic.
     pub held_back_by: Option<String>,
     /// The distance from the newest offsets, summed for each group that goes back.
     pub repeated: BTreeMap<String, i64>,
@@ -95,8 +98,13 @@ impl RestorePlan {
             shapes.get(&id.topic).is_some_and(|(_, count)| id.partition.get() >= *count)
         });
         all.extend(newer.map(|id| (marks.covered(*id, Offset::ZERO, &no_epochs), *id)));
-        let (number, id) = all.into_iter().min()?;
-        Some((number, format!("{}-{}", shapes[&id.topic].0, id.partition)))
+        let name = |id: TopicPartition| format!("{}-{}", shapes[&id.topic].0, id.partition);
+        let partition = all.into_iter().min().map(|(number, id)| (number, name(id)));
+        // Releases before format 16 do not mark the list of topics.
+        let list = Some(LeaderEnd::of_topic_list().id).filter(|id| marks.0.contains_key(id));
+        let list =
+            list.map(|id| (marks.covered(id, Offset::ZERO, &no_epochs), UNKNOWN_TOPIC.to_owned()));
+        partition.into_iter().chain(list).min_by_key(|(number, _)| *number)
     }
 
     /// Only lowers offsets, so a later reset or deletion by an operator stays in effect.

@@ -28,6 +28,7 @@ impl TieringHost<'_> {
         let round = self.backup_round();
         self.tiering.backup_clock.round_begun(&round, self.now.instant);
         self.begin_schemas();
+        self.note_backup_begun(round.metadata.is_some() && self.is_owner());
         if !self.is_owner() {
             let writer = self.tiering.backup.as_mut().expect("it is due");
             writer.begin(BackupRound::default(), self.now, self.settings.interval);
@@ -36,7 +37,7 @@ impl TieringHost<'_> {
         let writer = self.tiering.backup.as_mut().expect("it is due");
         match writer.begin(round, self.now, self.settings.interval) {
             Some(op) => self.ask_bucket(Recipient::Backup, op),
-            None => self.tiering.backup_clock.round_completed(self.now.instant),
+            None => self.note_backup_completed(),
         }
     }
 
@@ -51,7 +52,7 @@ impl TieringHost<'_> {
             unknown,
         ) {
             Ok(Some(op)) => self.ask_bucket(Recipient::Backup, op),
-            Ok(None) => self.tiering.backup_clock.round_completed(self.now.instant),
+            Ok(None) => self.note_backup_completed(),
             Err(problem) => self.effects.log(Event::BucketProblem(problem)),
         }
     }

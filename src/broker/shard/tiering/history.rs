@@ -6,10 +6,11 @@ use super::backups::offsets_of;
 use super::{Recipient, TieringHost, partitions_of};
 use crate::config::asks_for_tiering;
 use crate::coordinator::share::ShareStates;
-use crate::metadata::{Image, OFFSETS_TOPIC};
+use crate::metadata::{BUCKET_OWNER, Image, OFFSETS_TOPIC};
+use crate::record::crc32c;
 use crate::tier::{
     BackedUpOffsets, BucketResult, HistoryRound, HistoryWriter, LeaderEnd, OffsetsVersion,
-    VersionName,
+    OwnerStamps, VersionName,
 };
 use crate::trace::Event;
 use crate::types::{Instant, Offset, TopicPartition};
@@ -36,13 +37,28 @@ impl TieringHost<'_> {
 
     pub(super) fn history_answered(&mut self, result: BucketResult) {
         let mut writer = self.tiering.history.take().expect("it has asked");
-        let leaders = || self.tiering.leaders.keys().filter_map(|id| self.end_of(*id)).collect();
+        let backed_up = writer.backed_up_topics();
+        let leaders = || {
+            let has_topics = backed_up.is_some_and(|it| it == topics_checksum(&self.view.image));
+            let partitions = self.tiering.leaders.keys().filter_map(|id| self.end_of(*id));
+            partitions.chain(has_topics.then(LeaderEnd::of_topic_list)).collect()
+        };
         let next = writer.completed(result, &leaders);
         self.tiering.history = Some(writer);
         match next {
             Ok(op) => op.into_iter().for_each(|op| self.ask_bucket(Recipient::History, op)),
             Err(problem) => self.effects.log(Event::BucketProblem(problem)),
         }
+    }
+
+    pub(super) fn note_backup_begun(&mut self, has_metadata: bool) {
+        let topics = has_metadata.then(|| topics_checksum(&self.view.image));
+        self.tiering.history.iter_mut().for_each(|writer| writer.backup_begun(topics));
+    }
+
+    pub(super) fn note_backup_completed(&mut self) {
+        self.tiering.backup_clock.round_completed(self.now.instant);
+        self.tiering.history.iter_mut().for_each(HistoryWriter::backup_completed);
     }
 
     pub(super) fn mark_if_new(&mut self, id: TopicPartition) {
@@ -76,9 +92,15 @@ impl TieringHost<'_> {
             (VersionName::share_partition(id.partition), share_starts_of(states, image))
         });
         let topics = image.topics().filter(|it| asks_for_tiering(&it.settings));
-        let tiered =
-            self.acts_for_cluster().then(|| topics.flat_map(|it| partitions_of(it)).collect());
-        Some(HistoryRound { folder, offsets: offsets.chain(shares).collect(), tiered })
+        let marked = topics.flat_map(|it| partitions_of(it)).chain([LeaderEnd::of_topic_list().id]);
+        let stamps = image.bucket_setting(BUCKET_OWNER).and_then(OwnerStamps::parse);
+        Some(HistoryRound {
+            folder,
+            offsets: offsets.chain(shares).collect(),
+            tiered: self.acts_for_cluster().then(|| marked.collect()),
+            owner_key: self.view.cluster.is_member.then(|| self.keys().owner()),
+            stamp: stamps.map(|stamps| stamps.current),
+        })
     }
 
     /// `None` unless this shard leads the partition, with a log that agrees with the bucket.
@@ -96,6 +118,17 @@ impl TieringHost<'_> {
             uploaded_end: partition.tier.extent.uploaded_end,
         })
     }
+}
+
+/// Changes with all that a restore has to know about the places of results.
+fn topics_checksum(image: &Image) -> u32 {
+    let mut bytes = Vec::new();
+    for topic in image.topics() {
+        bytes.extend(topic.id.bytes());
+        bytes.extend(topic.partitions.len().to_le_bytes());
+        bytes.push(asks_for_tiering(&topic.settings).into());
+    }
+    crc32c(&bytes)
 }
 
 fn share_starts_of(states: &ShareStates, image: &Image) -> OffsetsVersion {

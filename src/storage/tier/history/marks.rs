@@ -26,6 +26,14 @@ pub struct LeaderEnd {
     pub uploaded_end: Offset,
 }
 
+impl LeaderEnd {
+    /// Stands for the list of topics. Its mark says that the backup of the metadata has all
+    /// partitions that existed at that number. No topic has this id, so earlier releases ignore it.
+    pub fn of_topic_list() -> Self {
+        Self::default()
+    }
+}
+
 /// A partition's log end offset after all versions up to `number` were taken.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EndMark {

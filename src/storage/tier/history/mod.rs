@@ -6,11 +6,16 @@
 //!    all listed ones. So once a number is visible, all versions up to it have been taken.
 //! 2. A leader sees a number, *then* marks the end of its log. So the results of all versions up to
 //!    that number are before the mark.
-//! 3. A new leader marks its log before it takes a record. Its predecessor may go on marking until it
-//!    learns of the election, so its marks count only up to the number of that first one.
+//! 3. A member of a cluster uses a number only once its metadata is newer than that number
+//!    (`barrier.rs`). So a deposed leader vouches for no version with results at its successor.
+//! 4. The shard that backs up the metadata marks the list of topics like a partition. So no version
+//!    qualifies that may have results in a topic which the backup lacks.
+//! 5. A new leader marks its log before it takes a record, and the marks of earlier leader epochs
+//!    count only up to that number. Leaders before format 16 lack step 3, and have only this limit.
 //!
 //! A missing version or mark only makes a restore go further back.
 
+mod barrier;
 mod marks;
 mod thinning;
 mod version;

@@ -49,6 +49,7 @@ impl Jobs {
             folder: String::new(),
             offsets: vec![(partition, OffsetsVersion(vec![(Uuid::ZERO, entry)]))],
             tiered: (shard == 0 && !self.is_unthinned).then(|| (0..SHARDS).map(output).collect()),
+            ..HistoryRound::default()
         };
         let now = Now::new(Instant::new(0), Timestamp::new(self.clock));
         self.writers[shard].begin(Some(round), now, Duration::ZERO)

@@ -4,13 +4,14 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::barrier::MetadataBarrier;
 use super::thinning::{THINNED_AT, Thinning};
 use super::version::MARKS_PREFIX;
 use super::{EndMarks, HistoryListing, LeaderEnd, OffsetsVersion, VersionName};
 use crate::record::crc32c;
 use crate::tier::purge::DELETIONS_MAX;
-use crate::tier::{BucketDone, BucketOp, BucketResult, Precondition};
-use crate::types::{Instant, Now, PartitionIndex, Timestamp, TopicPartition, Uuid};
+use crate::tier::{BucketDone, BucketOp, BucketOwner, BucketResult, OwnerStamp, Precondition};
+use crate::types::{Instant, LeaderEpoch, Now, PartitionIndex, Timestamp, TopicPartition, Uuid};
 
 /// No version is added to this many, which bounds the history while no shard thins it.
 pub(super) const VERSIONS_MAX: usize = 4 * THINNED_AT;
@@ -23,6 +24,10 @@ pub struct HistoryRound {
     pub offsets: Vec<(PartitionIndex, OffsetsVersion)>,
     /// All tiered partitions, on the one shard of the cluster that thins the history.
     pub tiered: Option<BTreeSet<TopicPartition>>,
+    /// The key of the object `owner`. `None` on a standalone broker, whose metadata cannot lag.
+    pub owner_key: Option<String>,
+    /// The newest stamp in this shard's metadata.
+    pub stamp: Option<OwnerStamp>,
 }
 
 #[derive(Debug)]
@@ -30,6 +35,7 @@ enum HistoryTask {
     List(HistoryRound, Timestamp),
     PutVersion(VersionName, Vec<u8>),
     PutMarks,
+    ReadOwner,
     /// Reads the last of the unread marks.
     Thin(Thinning),
     Delete(Vec<String>),
@@ -48,6 +54,16 @@ pub struct HistoryWriter {
     sent: BTreeMap<PartitionIndex, (VersionName, u32)>,
     /// The highest number that is known to be in the bucket.
     seen: Option<u64>,
+    owner_key: Option<String>,
+    barrier: MetadataBarrier,
+    /// The logs of new leaders before their first record, each with a number that has yet to pass
+    /// the barrier.
+    firsts: BTreeMap<(TopicPartition, LeaderEpoch), (u64, LeaderEnd)>,
+    /// The checksum of the topics in the running backup of the metadata, and the usable number when
+    /// it began.
+    backup: Option<(u32, Option<u64>)>,
+    /// The checksum of the topics in the last complete backup of this shard.
+    backed_up_topics: Option<u32>,
     marks: EndMarks,
     has_unsent_marks: bool,
     due: Instant,
@@ -73,22 +89,57 @@ impl HistoryWriter {
         self.due = now.instant.after(interval);
         let round = round?;
         if self.folder != round.folder {
-            (self.folder, self.seen, self.marks) =
-                (round.folder.clone(), None, EndMarks::default());
+            self.folder.clone_from(&round.folder);
+            (self.seen, self.marks, self.barrier, self.firsts) = Default::default();
+            self.backup = self.backup.map(|(topics, _)| (topics, None));
         }
+        self.owner_key.clone_from(&round.owner_key);
+        round.stamp.into_iter().for_each(|own| self.barrier.stamp_applied(own));
         self.tasks.push(HistoryTask::List(round, now.timestamp));
         self.next(&Vec::new)
     }
 
+    /// The highest number that a mark may have.
+    fn usable(&self) -> Option<u64> {
+        if self.owner_key.is_some() { self.barrier.passed() } else { self.seen }
+    }
+
     /// Marks a partition before the first record of a leader epoch. Without that mark, no version
-    /// would qualify until a new partition's first upload, and a deposed leader would be believed.
+    /// would qualify until a new partition's first upload.
     pub fn leader_added(&mut self, leader: &LeaderEnd, now: Instant) {
         let last = self.marks.of(leader.id).last();
-        let is_new = last.is_none_or(|mark| mark.leader_epoch != leader.leader_epoch);
-        if let Some(number) = self.seen.filter(|_| is_new) {
+        if last.is_some_and(|mark| mark.leader_epoch == leader.leader_epoch) {
+            return;
+        }
+        if let Some(seen) = self.seen.filter(|_| self.seen > self.usable()) {
+            self.firsts.entry((leader.id, leader.leader_epoch)).or_insert((seen, *leader));
+        }
+        if let Some(number) = self.usable() {
             self.has_unsent_marks |= self.marks.note(number, leader);
             self.due = now;
         }
+    }
+
+    /// Call when a round of backups begins. `topics` is a checksum of the topics in its metadata,
+    /// or `None` if it has no metadata.
+    pub fn backup_begun(&mut self, topics: Option<u32>) {
+        self.backup = topics.map(|topics| (topics, self.usable()));
+        self.backed_up_topics.take_if(|_| topics.is_none());
+    }
+
+    /// Call when that round has ended without a failure.
+    pub fn backup_completed(&mut self) {
+        let Some((topics, number)) = self.backup.take() else { return };
+        self.backed_up_topics = Some(topics);
+        // The topics may have changed again by each round of the history.
+        if let Some(number) = number {
+            self.has_unsent_marks |= self.marks.note(number, &LeaderEnd::of_topic_list());
+        }
+    }
+
+    /// While the topics have this checksum, [`LeaderEnd::of_topic_list`] is among the leaders.
+    pub fn backed_up_topics(&self) -> Option<u32> {
+        self.backed_up_topics
     }
 
     pub fn topic_deleted(&mut self, topic: Uuid) {
@@ -116,6 +167,11 @@ impl HistoryWriter {
                 self.plan(round, taken_at, HistoryListing::of(names));
             }
             (HistoryTask::PutVersion(name, _), Ok(_)) => self.seen = Some(name.number),
+            (HistoryTask::ReadOwner, Ok(BucketDone::Object(Some((bytes, _))))) => {
+                if let Some((seen, owner)) = self.seen.zip(BucketOwner::decode(&bytes).ok()) {
+                    self.barrier.stamp_read(seen, owner.stamp);
+                }
+            }
             (HistoryTask::Thin(mut thinning), Ok(BucketDone::Object(object))) => {
                 let marks = object.and_then(|(bytes, _)| EndMarks::decode(&bytes).ok());
                 thinning.read.extend(thinning.listing.marks.pop().zip(marks));
@@ -151,7 +207,7 @@ impl HistoryWriter {
         }
         let thinning = round.tiered.map(|tiered| Thinning { listing, read: Vec::new(), tiered });
         self.tasks.extend(thinning.filter(Thinning::is_due).map(HistoryTask::Thin));
-        self.tasks.push(HistoryTask::PutMarks);
+        self.tasks.extend([HistoryTask::ReadOwner, HistoryTask::PutMarks]);
         self.tasks.extend(puts);
     }
 
@@ -168,6 +224,10 @@ impl HistoryWriter {
                 }
                 HistoryTask::PutMarks => {
                     self.changed_marks(&leaders()).map(|bytes| put(key(&self.own_name), bytes))
+                }
+                HistoryTask::ReadOwner => {
+                    let is_due = self.seen.is_some_and(|seen| self.barrier.needs_stamp(seen));
+                    self.owner_key.clone().filter(|_| is_due).map(|key| BucketOp::Get { key })
                 }
                 HistoryTask::Thin(thinning) => {
                     thinning.listing.marks.last().map(|name| BucketOp::Get { key: key(name) })
@@ -188,8 +248,16 @@ impl HistoryWriter {
     }
 
     fn changed_marks(&mut self, leaders: &[LeaderEnd]) -> Option<Vec<u8>> {
-        let number = self.seen.filter(|_| !leaders.is_empty())?;
+        let number = self.usable()?;
+        let passed = self.firsts.extract_if(.., |_, (seen, _)| *seen <= number);
+        let passed = BTreeMap::from_iter(passed);
+        if leaders.is_empty() && self.backed_up_topics.is_none() {
+            return None;
+        }
         for leader in leaders {
+            if let Some((seen, first)) = passed.get(&(leader.id, leader.leader_epoch)) {
+                self.has_unsent_marks |= self.marks.note(*seen, first);
+            }
             self.has_unsent_marks |= self.marks.note(number, leader);
         }
         core::mem::take(&mut self.has_unsent_marks).then(|| self.marks.encode())

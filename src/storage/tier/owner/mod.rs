@@ -52,6 +52,10 @@ impl OwnerStamp {
         self.incarnation
     }
 
+    pub fn counter(self) -> u64 {
+        self.counter
+    }
+
     pub fn has_incarnation_of(self, other: Self) -> bool {
         self.incarnation == other.incarnation
     }

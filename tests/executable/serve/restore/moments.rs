@@ -20,10 +20,12 @@ pub(super) fn history(it: &Tiered) -> Vec<PathBuf> {
     all
 }
 
-/// Consumes one record of `t`, and waits until a version has the new offset and all leaders saw it.
-pub(super) fn advance(it: &Tiered, group: &str, offset: i64) {
-    it.node.run(&["consume", "t", "--group", group, "--from", "beginning", "-n", "1"]);
-    let is_wanted = |it: &BackedUpOffsets| it.group == group && it.offsets[0].1.get() == offset;
+fn has_offset(entry: &BackedUpOffsets, group: &str, offset: i64) -> bool {
+    entry.group == group && entry.offsets[0].1.get() == offset
+}
+
+/// Waits until the newest version has this offset, and `count` partitions or lists have its mark.
+fn wait_for_marks(it: &Tiered, group: &str, offset: i64, count: impl Fn() -> usize) {
     let is_marked = || {
         let paths = history(it);
         let names = paths.iter().map(|it| it.file_name().unwrap().to_str().unwrap().to_owned());
@@ -32,7 +34,7 @@ pub(super) fn advance(it: &Tiered, group: &str, offset: i64) {
         let newest =
             listing.versions.values().flatten().filter(|it| !it.has_share_groups()).max()?;
         let version = OffsetsVersion::decode(&read(&newest.to_string())).ok()?;
-        version.0.iter().find(|(_, it)| is_wanted(it))?;
+        version.0.iter().find(|(_, it)| has_offset(it, group, offset))?;
         let mut marks = EndMarks::default();
         listing
             .marks
@@ -41,11 +43,18 @@ pub(super) fn advance(it: &Tiered, group: &str, offset: i64) {
             .for_each(|it| marks.merge(&it));
         let current =
             marks.0.values().filter(|all| all.iter().any(|it| it.number >= newest.number));
-        (current.count() == it.objects("manifest").len()).then_some(())
+        (current.count() >= count()).then_some(())
     };
     eventually(is_marked, Option::is_some);
+}
+
+/// Consumes one record of `t`, and waits until a version has the new offset and all leaders saw it.
+pub(super) fn advance(it: &Tiered, group: &str, offset: i64) {
+    it.node.run(&["consume", "t", "--group", group, "--from", "beginning", "-n", "1"]);
+    // The list of topics has marks too.
+    wait_for_marks(it, group, offset, || it.objects("manifest").len() + 1);
     let backup = || BackedUpOffsets::decode_all(&fs::read(it.objects("/0").pop()?).ok()?).ok();
-    eventually(backup, |all| all.iter().flatten().any(is_wanted));
+    eventually(backup, |all| all.iter().flatten().any(|it| has_offset(it, group, offset)));
 }
 
 #[test]
@@ -75,6 +84,31 @@ fn a_job_repeats_the_records_whose_results_are_lost() {
     it.node = node;
     it.assert_reads_from(1, &["--group", "copier", "--from", "end", "-n", "3"]);
     it.assert_reads_from(0, &["--group", "young", "--from", "end", "-n", "4"]);
+}
+
+#[test]
+fn a_job_repeats_the_records_whose_results_are_in_a_topic_that_no_backup_has() {
+    let mut it = uploaded(2 * 1024);
+    advance(&it, "copier", 1);
+    // A file in place of their folder stops the backups of the metadata, but not the versions.
+    let folder = it.objects("heartbeat").remove(0).with_file_name("cluster");
+    let away = it.bucket.path().join("away");
+    it.node.stop();
+    fs::rename(&folder, &away).unwrap();
+    fs::write(&folder, "").unwrap();
+    it.node.restart();
+    it.node.run(&["topics", "create", "output"]);
+    it.node.run(&["consume", "t", "--group", "copier", "-n", "1"]);
+    wait_for_marks(&it, "copier", 2, || 1);
+    it.node.kill();
+    fs::remove_file(&folder).unwrap();
+    fs::rename(away, folder).unwrap();
+    // The newest version stands in for this object, which a core may have failed to renew.
+    fs::remove_file(it.objects("/0").remove(0)).unwrap();
+
+    let moment = &Restore::of(&it).report(&[])["moment"];
+    assert_eq!(moment["repeated"], json!([{"group": "copier", "records": 1}]));
+    assert_eq!(moment["held_back_by"], "a topic that is newer than the backup");
 }
 
 #[test]
