@@ -69,6 +69,14 @@ fn warnings(plan: &RestorePlan) -> Vec<String> {
              be ahead of the restored results"
         )
     }));
+    all.extend(plan.without_position.iter().map(|(group, records)| {
+        format!(
+            "group {group} gets {} from the start of partitions in which the bucket has no \
+             position of it. If it should begin later, use `millstream groups reset-offsets` \
+             before it starts",
+            units::count(records.cast_unsigned(), "record")
+        )
+    }));
     all.extend(plan.moment.iter().flat_map(moment::warnings));
     all.extend(mirrors::warnings(plan));
     all

@@ -156,6 +156,9 @@ pub struct RestorePlan {
     pub share_groups: BTreeSet<String>,
     /// The groups that the operator has sent back to the start of their partitions.
     pub rewound: BTreeSet<String>,
+    /// The groups that begin at the start of some partitions, because the bucket has no position of
+    /// theirs there. Each has the number of restored records in those partitions.
+    pub without_position: BTreeMap<String, i64>,
     /// The topics that may have had results of the restored offsets, and do not get them back.
     pub incomplete_topics: BTreeSet<String>,
     /// `None` if the offsets are the newest, by choice or because the bucket has no history.
@@ -286,6 +289,7 @@ impl RestorePlan {
             offsets: BTreeMap::new(),
             share_groups: BTreeSet::new(),
             rewound: BTreeSet::new(),
+            without_position: BTreeMap::new(),
             incomplete_topics: BTreeSet::new(),
             moment: None,
             lowered: 0,
@@ -303,7 +307,8 @@ impl RestorePlan {
             plan.read_offsets(objects, &keys.offsets(topic), &history, newest.as_ref())?;
         }
         plan.take_share_starts(&history);
-        plan.apply_history(history, newest.as_ref(), options.offsets);
+        plan.apply_history(&history, newest.as_ref(), options.offsets);
+        plan.complete_positions(&history);
         plan.find_incomplete_topics(newest.as_ref());
         Ok(plan)
     }

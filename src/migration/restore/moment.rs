@@ -43,7 +43,7 @@ impl RestorePlan {
     /// a backup after the chosen one.
     pub(super) fn apply_history(
         &mut self,
-        history: StoredHistory,
+        history: &StoredHistory,
         newest: Option<&Image>,
         choice: OffsetsChoice,
     ) {
@@ -58,7 +58,8 @@ impl RestorePlan {
         let moment = self.rewind(&history.up_to(number));
         let has_later = history.newest().iter().any(|(name, _)| name.number > number);
         let held_back_by = least.filter(|_| has_later).map(|(_, partition)| partition);
-        self.moment = Some(RestoredMoment { held_back_by, damaged: history.damaged, ..moment });
+        self.moment =
+            Some(RestoredMoment { held_back_by, damaged: history.damaged.clone(), ..moment });
     }
 
     /// Drops the offsets that were committed in another topic with a restored topic's name.

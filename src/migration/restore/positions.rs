@@ -1,7 +1,8 @@
 //! The newest positions of consumer groups and share groups, and the groups that would skip records
 //! with the positions of the plan.
 
-use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::history::StoredHistory;
 use super::moment::named;
@@ -82,6 +83,36 @@ impl RestorePlan {
         }
     }
 
+    /// Gives each group a position in all partitions of the topics that it is known to read. Its
+    /// first commit there may have been lost, and `auto.offset.reset` could then skip to the end.
+    pub(super) fn complete_positions(&mut self, history: &StoredHistory) {
+        let mut readers = BTreeSet::new();
+        for (group, offsets) in &self.offsets {
+            readers.extend(offsets.keys().map(|(topic, _)| (group.clone(), topic.clone())));
+        }
+        // A version may have reached the bucket, and the backup of the newest offsets not.
+        for (_, version) in history.newest().into_iter().filter(|it| !it.0.has_share_groups()) {
+            for (id, entry) in &version.0 {
+                if named(&self.topics, &entry.topic).is_some_and(|topic| topic.id == *id) {
+                    readers.insert((entry.group.clone(), entry.topic.clone()));
+                }
+            }
+        }
+        for (group, name) in readers {
+            let topic = named(&self.topics, &name).expect("only restored topics have readers");
+            let offsets = self.offsets.entry(group.clone()).or_default();
+            for (index, partition) in (0..).zip(&topic.partitions) {
+                if let Entry::Vacant(position) = offsets.entry((name.clone(), index)) {
+                    position.insert(partition.start());
+                    let records = self.without_position.entry(group.clone()).or_default();
+                    *records =
+                        records.saturating_add(partition.end().get() - partition.start().get());
+                }
+            }
+        }
+        self.without_position.retain(|_, records| *records > 0);
+    }
+
     /// A consistent moment keeps the results in tiered topics, and nothing keeps those in others.
     pub(super) fn find_incomplete_topics(&mut self, newest: Option<&Image>) {
         let chosen = self.topics.iter().filter_map(|topic| self.image.topic(topic.id));
@@ -114,6 +145,7 @@ impl RestorePlan {
             moment.repeated.remove(group);
             moment.from_start.remove(group);
         }
+        self.without_position.remove(group);
         self.rewound.insert(group.to_owned());
         true
     }

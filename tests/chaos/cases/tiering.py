@@ -240,7 +240,7 @@ def restored_cluster(cluster):
         options = ("--isolation", "read_committed", "--format", "json")
         read = [sorted(admin.read(cluster, topic, *options)) for topic in traffic.topics]
         acls = users.acls_of(cluster.live("broker")[0], "app")
-        return read, len(acls), admin.committed(cluster, "reader"), cluster.metadata().cluster_id
+        return read, len(acls), admin.committed(cluster, "reader")[0], cluster.metadata().cluster_id
 
     cluster.wait("a commit", lambda: admin.commit(cluster, "reader", traffic.topics[0], 7) == 0)
     for topic in traffic.topics:
@@ -254,6 +254,8 @@ def restored_cluster(cluster):
     cluster.start(first)
     first.options = []
     expect("the state of the restored node", cluster.wait("the state", state) == before, True)
+    positions = dict.fromkeys(traffic.indexes, 0) | {0: 7}
+    expect("the positions of a group with one commit", admin.committed(cluster, "reader"), positions)
     expect("the brokers that the plan asks for", result["brokers_needed"], 3)
     alone = admin.offer(first, traffic.topics[0], "one copy").error_code
     expect("acks=all below the former minimum", alone, codes.NOT_ENOUGH_REPLICAS)

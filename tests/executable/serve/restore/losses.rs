@@ -41,6 +41,34 @@ fn groups_whose_results_may_be_lost_need_a_choice() {
     it.assert_reads_from(1, &["--group", "reader", "--from", "end", "-n", "2"]);
 }
 
+#[test]
+fn a_group_whose_first_commit_in_a_partition_is_lost_begins_at_its_start() {
+    let mut it = uploaded(1024);
+    let tiered = "remote.storage.enable=true";
+    it.node.run(&["topics", "create", "wide", "--partitions", "1", "--set", tiered]);
+    it.node.produce(&["wide"], b"read\n");
+    it.node.run(&["configs", "set", "--all-brokers", "remote.log.upload.interval.max.ms=1"]);
+    let restore = Restore::of(&it);
+    eventually(|| restore.report(&[]), |plan| plan["partitions"][1]["end_offset"] == 1);
+    it.node.run(&["consume", "wide", "--group", "job", "--from", "beginning", "-n", "1"]);
+    advance(&it, "clock", 1);
+    let newest = it.objects("/0").remove(0);
+    let earlier = fs::read(&newest).unwrap();
+    advance(&it, "young", 1);
+    it.node.run(&["topics", "alter", "wide", "--partitions", "2"]);
+    it.node.produce(&["wide", "--partition", "1"], b"waiting\n");
+    eventually(|| restore.report(&[]), |plan| plan["partitions"][2]["end_offset"] == 1);
+    it.node.kill();
+    // Only a version has the group `young`.
+    fs::write(newest, earlier).unwrap();
+
+    let (result, node) = restore.execute(&[]);
+    assert!(result["warnings"].to_string().contains("group job gets 1 record from"), "{result}");
+    assert_eq!(node.run(&["consume", "wide", "--group", "job", "--from", "end"]), b"waiting\n");
+    it.node = node;
+    it.assert_reads_from(0, &["--group", "young", "--from", "end"]);
+}
+
 /// Lets the share group `workers` finish the records of `t` before this offset.
 fn finish_before(it: &Tiered, offset: &str) {
     let reset = ["groups", "reset-offsets", "workers", "--topic", "t", "--to", offset, "--execute"];
