@@ -62,10 +62,8 @@ fn hostile_schemas_are_refused_and_open_nothing() {
     assert_eq!(registry.register("s", "\"int\""), 1);
 }
 
-#[test]
-fn a_schema_that_exhausts_its_parser_costs_only_its_own_request() {
-    let (_node, registry) = Registry::start(&[]);
-    // The parser's time is the product of the option's values and the fields of the oneof.
+/// The parser's time is the product of the option's values and the fields of the oneof.
+fn exhausting_request() -> Value {
     let fields = String::from_iter((1..1_000).map(|it| format!("int32 f{it}={it};")));
     let schema = format!(
         "syntax='proto3'; import 'google/protobuf/descriptor.proto'; \
@@ -73,8 +71,13 @@ fn a_schema_that_exhausts_its_parser_costs_only_its_own_request() {
          extend google.protobuf.FileOptions {{ L l=5000; }} option (l)={{ {} }};",
         "o{f999:1}".repeat(105_000)
     );
-    let body = json!({ "schemaType": "PROTOBUF", "schema": schema });
-    let (status, error) = registry.call("POST /subjects/s/versions", &body);
+    json!({ "schemaType": "PROTOBUF", "schema": schema })
+}
+
+#[test]
+fn a_schema_that_exhausts_its_parser_costs_only_its_own_request() {
+    let (_node, registry) = Registry::start(&[]);
+    let (status, error) = registry.call("POST /subjects/s/versions", &exhausting_request());
     assert!(status == 422 && error.to_string().contains("it takes more than"), "{error}");
     assert_eq!(registry.register("s", "\"int\""), 1);
 }
@@ -88,6 +91,30 @@ fn workers_of(node: &Node) -> Vec<i32> {
         std::fs::read_to_string(format!("/proc/{it}/status")).is_ok_and(|it| it.contains(&parent))
     })
     .collect()
+}
+
+/// The kernel sends SIGKILL to the process with the highest score. By default systemd then stops
+/// the whole unit.
+#[test]
+fn a_worker_that_is_killed_for_memory_costs_only_its_request() {
+    let unit = include_str!("../../../packaging/millstream.service");
+    let service = unit.split("\n[").find(|section| section.starts_with("Service]")).unwrap();
+    assert!(
+        service.lines().filter(|line| line.starts_with("OOMPolicy=")).eq(["OOMPolicy=continue"])
+    );
+
+    let (node, registry) = Registry::start(&[]);
+    let request = std::thread::spawn(move || {
+        registry.call("POST /subjects/s/versions", &exhausting_request())
+    });
+    let goes_first = |pid: &i32| {
+        std::fs::read_to_string(format!("/proc/{pid}/oom_score_adj")).is_ok_and(|it| it == "1000\n")
+    };
+    let worker = eventually(|| workers_of(&node).into_iter().find(goes_first), Option::is_some);
+    kill_process(Pid::from_raw(worker.unwrap()).unwrap(), Signal::KILL).unwrap();
+    let (status, error) = request.join().unwrap();
+    assert_eq!((status, &error["error_code"]), (500, &json!(50001)), "{error}");
+    assert_eq!(registry.register("s", "\"int\""), 1);
 }
 
 #[test]
