@@ -1,13 +1,18 @@
-"""Measures the schema registry of one node: lookups and memory beside Apicurio, and the time to load `_schemas`."""
+"""Measures the schema registry of one node: lookups and memory beside Apicurio, loading, and encoding."""
 
 import json
 import pathlib
 import re
+import resource
 import statistics
 import time
 from typing import Any
 
 import confluent_kafka
+from confluent_kafka.schema_registry import SchemaRegistryClient
+from confluent_kafka.schema_registry.protobuf import ProtobufSerializer
+from confluent_kafka.serialization import MessageField, SerializationContext
+from google.protobuf import json_format, type_pb2
 
 import registry
 from broker import BINARY
@@ -177,4 +182,42 @@ def schema_load(cluster: Cluster, rounds: int = 100) -> str:
     return f"{'; '.join(figures)}; {times[1] / times[0]:.1f} times the time"
 
 
-PARTS = {"lookups": lookups, "schema_load": schema_load}
+def encoding(cluster: Cluster, rounds: int = 3) -> str:
+    """The CPU time to produce JSON as Protobuf, in turns with Python. Each round has 20,000 records."""
+    node, count = start_standalone(cluster, 1, LISTEN), 20_000
+    cluster.wait("the registry", lambda: registry.ask(node, "/subjects") == [])
+    serializer = ProtobufSerializer(type_pb2.Enum, SchemaRegistryClient({"url": registry.url(node)}))
+    context = SerializationContext("values", MessageField.VALUE)
+    serializer(type_pb2.Enum(), context)
+    producer = confluent_kafka.Producer({"bootstrap.servers": node.bootstrap})
+    lines = [
+        compact_json({"name": f"order-{number}", "syntax": "SYNTAX_PROTO3", "enumvalue": [
+            {"name": f"item-{item}", "number": number + item} for item in range(3)
+        ]})
+        for number in range(count)
+    ]
+
+    def in_python(parse: Any) -> float:
+        start = time.process_time()
+        for line in lines:
+            producer.produce("values", serializer(parse(line), context))
+        expect("unsent records", producer.flush(60), 0)
+        return time.process_time() - start
+
+    def in_command() -> float:
+        before = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+        options = ("--encode", "--message", "google.protobuf.Enum", "--bootstrap", node.bootstrap)
+        shell(BINARY, "produce", "values", *options, stdin="\n".join(lines))
+        return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before
+
+    ways = {
+        "produce --encode": in_command,
+        "Python with json_format.Parse": lambda: in_python(lambda line: json_format.Parse(line, type_pb2.Enum())),
+        "Python with json.loads": lambda: in_python(lambda line: type_pb2.Enum(**json.loads(line))),
+    }
+    turns = zip(*([way() for way in ways.values()] for _ in range(rounds)), strict=True)
+    micros = [statistics.median(seconds) / count * 1e6 for seconds in turns]
+    return "; ".join(f"{name} {each:.1f} µs a record" for name, each in zip(ways, micros, strict=True))
+
+
+PARTS = {"lookups": lookups, "schema_load": schema_load, "encoding": encoding}
