@@ -9,7 +9,7 @@ use super::topics::{TopicEntry, Topics};
 use super::view::ShardView;
 use crate::io::MemoryRange;
 use crate::log::{CompactionStep, CompactionWork, FoundBatch, Ranges, TimestampTarget};
-use crate::mirror::copy::Likeness;
+use crate::mirror::copy::BatchComparison;
 use crate::record::{
     Batch, BatchHeader, Codec, Compression, DecompressError, HEADER_BYTES, Invalid, Rules,
     SECTION_BYTES_MAX, SkimError, Skimmer, SubjectIndex, TimestampType, Validated, decompress,
@@ -92,7 +92,7 @@ pub enum JobResult {
     Compacted(Box<CompactionWork>),
     /// A batch of dead letters; `None` if their records are damaged.
     Letters(Option<Box<LetterBatch>>),
-    Compared(Likeness),
+    Compared(BatchComparison),
 }
 
 impl Job {
@@ -211,9 +211,7 @@ impl Job {
                 JobResult::Prepared { connection, prepared, working_bytes_max }
             }
             Work::Letters(order) => JobResult::Letters(order.compose().map(Box::new)),
-            Work::Compare(ours, theirs) => {
-                JobResult::Compared(Likeness::of_records(&ours, &theirs))
-            }
+            Work::Compare(ours, theirs) => JobResult::Compared(BatchComparison::of(&ours, &theirs)),
             Work::Compact(step) => JobResult::Compacted(Box::new(step.run())),
         }
     }

@@ -5,13 +5,14 @@ use core::ops::Range;
 use core::time::Duration;
 use std::collections::VecDeque;
 
-use super::batches::intact_slice;
+use super::batches::{intact_slice, lacks_records};
 use super::checking::UNCOMMITTED;
 use super::fetching::LaneName;
 use super::pace::BacklogPace;
 use super::partition::{CopyStage, Setback};
 use super::{CopyHost, CopyShare, FetchClass, MirrorCopier};
 use crate::config::StopCause;
+use crate::record::BatchHeader;
 use crate::store::AppendError;
 use crate::types::{Instant, Now, Offset, TopicPartition};
 
@@ -271,6 +272,31 @@ impl MirrorCopier {
             self.enter(id, CopyStage::Fetching(FetchClass::Live));
         }
         SliceOutcome::Ended
+    }
+
+    /// Appends the later part of a batch that the source has merged, and checks the partition again.
+    pub(super) fn append_uncopied(
+        &mut self,
+        id: TopicPartition,
+        batch: &[u8],
+        host: &mut dyn CopyHost,
+    ) {
+        let Some(log) = self.settled_log(id, host) else { return };
+        let header = BatchHeader::decode(batch).expect("the comparison has built it");
+        if log.end != header.base_offset {
+            return self.retry(id, UNCOMMITTED, host);
+        }
+        if lacks_records(&header) && self.partitions[&id].may_miss_tombstones(self.now) {
+            return self.retry(id, Setback::Suspected(StopCause::Compacted), host);
+        }
+        if let Err(error) = host.append(id, batch, batch.len()) {
+            return self.retry(id, setback_of(error), host);
+        }
+        let copy = self.partitions.get_mut(&id).expect("it has appended");
+        *self.copied_bytes.entry(copy.topic.name.clone()).or_default() += batch.len() as u64;
+        copy.last_batch = Some(header);
+        copy.recovered();
+        self.rest(id, Duration::ZERO);
     }
 
     fn count_slice(

@@ -3,7 +3,9 @@
 use core::ops::Range;
 
 use crate::config::StopCause;
-use crate::record::{Batch, BatchHeader, Batches, BatchesEnd, Record, is_producer_reset};
+use crate::record::{
+    Batch, BatchBuilder, BatchHeader, BatchOptions, Batches, BatchesEnd, Record, is_producer_reset,
+};
 use crate::store::COPIED_OFFSETS_BELOW;
 use crate::types::{Offset, Timestamp};
 
@@ -76,7 +78,8 @@ pub(super) fn marks_new_beginning(header: &BatchHeader) -> bool {
     is_producer_reset(header) && header.max_timestamp == Timestamp::NONE
 }
 
-fn lacks_records(header: &BatchHeader) -> bool {
+/// Whether a compaction has removed records from the batch.
+pub fn lacks_records(header: &BatchHeader) -> bool {
     header.record_count <= header.last_offset_delta && !is_producer_reset(header)
 }
 
@@ -118,8 +121,8 @@ impl Likeness {
         }
     }
 
-    /// Compares the records that both batches still have. It decompresses, so it runs in a job.
-    pub fn of_records(ours: &[u8], theirs: &[u8]) -> Self {
+    /// Compares the records that both batches still have.
+    pub(super) fn of_records(ours: &[u8], theirs: &[u8]) -> Self {
         // Redpanda shifts the timestamps in a batch that loses its first records.
         let may_be_shifted = BatchHeader::decode(theirs).is_ok_and(|it| lacks_records(&it));
         let (mut our_section, mut their_section) = (Vec::new(), Vec::new());
@@ -136,6 +139,50 @@ impl Likeness {
         }
         likeness
     }
+}
+
+/// The result of comparing the last copied batch with the source's batch at its last offset.
+#[derive(Clone, Debug)]
+pub struct BatchComparison {
+    pub likeness: Likeness,
+    /// If the source has merged the batch with later records: a batch of those. No fetch returns them
+    /// without the copied ones.
+    pub uncopied: Option<Vec<u8>>,
+}
+
+impl BatchComparison {
+    /// It decompresses and compresses, so it runs in a job.
+    pub fn of(ours: &[u8], theirs: &[u8]) -> Self {
+        let likeness = Likeness::of_records(ours, theirs);
+        // Without an equal record, a merge looks like a log that was cut and written again.
+        let uncopied = (likeness == Likeness::Same).then(|| uncopied_part(ours, theirs)).flatten();
+        Self { likeness, uncopied }
+    }
+}
+
+fn uncopied_part(ours: &[u8], theirs: &[u8]) -> Option<Vec<u8>> {
+    let (ours, batch) = (BatchHeader::decode(ours).ok()?, Batch::first(theirs).ok()?);
+    let (header, end) = (batch.header(), ours.next_offset());
+    // With the same checksum it is our batch, whose base offset is damaged.
+    (header.next_offset() > end && header.crc != ours.crc).then_some(())?;
+    let mut options = BatchOptions { base_offset: end, ..BatchOptions::like(header) };
+    if header.base_sequence >= 0 {
+        let skipped = i32::try_from(end.get() - header.base_offset.get()).ok()?;
+        options.producer.base_sequence = header.base_sequence.wrapping_add(skipped) & i32::MAX;
+    }
+    let (mut builder, mut section, mut bytes) =
+        (BatchBuilder::new(options), Vec::new(), Vec::new());
+    for record in batch.records(COMPARED_BYTES_MAX, &mut section).ok()? {
+        let record = record.ok()?;
+        if record.offset >= end {
+            builder.append_record(&record).ok()?;
+        }
+    }
+    if builder.record_count() == 0 {
+        builder.extend_max_timestamp(header.max_timestamp);
+    }
+    builder.extend_to(header.last_offset()).ok()?;
+    builder.finish(&mut bytes).ok().map(|_| bytes)
 }
 
 fn records_of<'a>(batch: &'a [u8], section: &'a mut Vec<u8>) -> impl Iterator<Item = Record<'a>> {

@@ -8,8 +8,8 @@ use super::lane::{WINDOW_BYTES_MAX, WINDOW_BYTES_MIN};
 use super::partition::{CheckStep, CopyStage, PartitionCopy, Setback, SourceBounds};
 use super::requests::{self, EARLIEST, LATEST, SourceFetchShape};
 use super::{
-    CallKind, CopierCall, CopyHost, CopyShare, CopyTask, Inspection, Likeness, LocalLog,
-    MirrorCopier, SourceResult,
+    BatchComparison, CallKind, CopierCall, CopyHost, CopyShare, CopyTask, Inspection, Likeness,
+    LocalLog, MirrorCopier, SourceResult,
 };
 use crate::config::StopCause;
 use crate::planted::{Bug, planted};
@@ -157,7 +157,11 @@ impl MirrorCopier {
     }
 
     /// The log, if all of it is committed and it takes batches. Otherwise the check begins again.
-    fn settled_log(&mut self, id: TopicPartition, host: &mut dyn CopyHost) -> Option<LocalLog> {
+    pub(super) fn settled_log(
+        &mut self,
+        id: TopicPartition,
+        host: &mut dyn CopyHost,
+    ) -> Option<LocalLog> {
         let setback = match host.log(id) {
             None => Setback::Local("its log directory is offline"),
             Some(LocalLog { obstacle: Some(text), .. }) => Setback::Local(text),
@@ -200,7 +204,12 @@ impl MirrorCopier {
             Inspection::Unreadable => {
                 self.retry(id, Setback::Local("its last batch here cannot be read"), host)
             }
-            Inspection::Compared(likeness) => self.conclude(id, likeness, host),
+            Inspection::Compared(BatchComparison { uncopied: Some(batch), .. }) => {
+                self.append_uncopied(id, &batch, host)
+            }
+            Inspection::Compared(BatchComparison { likeness, .. }) => {
+                self.conclude(id, likeness, host)
+            }
             Inspection::Header(header) => {
                 self.copy(id).last_batch = Some(header);
                 self.compare_ranges(id, host);

@@ -10,7 +10,7 @@ use crate::record::BatchHeader;
 use crate::store::AppendError;
 use crate::types::{NodeId, Offset, Timestamp, TopicPartition, Uuid};
 
-use super::Likeness;
+use super::BatchComparison;
 
 #[derive(Clone, Copy, Debug)]
 pub struct CopyTerms {
@@ -94,10 +94,10 @@ pub enum FetchClass {
 pub type SourceResult = Result<ReceivedFrame, CallFailure>;
 
 /// The result of [`CopyHost::inspect`].
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub enum Inspection {
     Header(BatchHeader),
-    Compared(Likeness),
+    Compared(BatchComparison),
     Unreadable,
 }
 

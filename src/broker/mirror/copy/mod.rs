@@ -29,7 +29,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use self::appending::AppendQueue;
-pub use self::batches::Likeness;
+use self::batches::Likeness;
+pub use self::batches::{BatchComparison, lacks_records};
 use self::consumption::ConsumptionSurvey;
 pub use self::host::{
     CallKind, CopiedTopic, CopyHost, CopyTask, CopyTerms, FetchClass, Inspection, LocalLog,

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::{
-    CallKind, CopiedTopic, CopyHost, CopyShare, CopyTask, CopyTerms, Inspection, Likeness,
-    LocalLog, MirrorCopier,
+    BatchComparison, CallKind, CopiedTopic, CopyHost, CopyShare, CopyTask, CopyTerms, Inspection,
+    Likeness, LocalLog, MirrorCopier,
 };
 use crate::controller::MirrorChange;
 use crate::metadata::OFFSETS_TOPIC;
@@ -327,7 +327,7 @@ impl CopyHost for ModelHost {
     fn inspect(&mut self, id: TopicPartition, offset: Offset, theirs: Option<Vec<u8>>) -> u64 {
         let ours = self.logs[index_of(id)].read(offset, 0, true);
         let result = match theirs {
-            Some(theirs) => Inspection::Compared(Likeness::of_records(&ours, &theirs)),
+            Some(theirs) => Inspection::Compared(BatchComparison::of(&ours, &theirs)),
             None => Inspection::Header(*Batch::first(&ours).expect("the log has it").header()),
         };
         self.last_token += 1;

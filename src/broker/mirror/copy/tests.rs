@@ -258,6 +258,39 @@ fn only_records_prove_a_divergence() {
 }
 
 #[test]
+fn the_later_records_of_a_merged_batch_are_copied_if_the_earlier_ones_are_equal() {
+    use crate::record::{Batch, Codec, Compression, Producer};
+    use crate::types::{ProducerEpoch, ProducerId};
+    let producer =
+        Producer { id: ProducerId::new(7), epoch: ProducerEpoch::new(0), base_sequence: i32::MAX };
+    let compression = Compression::new(Codec::Gzip);
+    let options = BatchOptions { producer, compression, ..BatchOptions::default() };
+    let merged = |values: &[u8], is_running: bool| {
+        let (mut builder, mut bytes) = (BatchBuilder::new(options), Vec::new());
+        for value in values.chunks(1).map(Some) {
+            let timestamp = Timestamp::new(5);
+            builder.append(&NewRecord { timestamp, key: None, value, headers: &[] }).unwrap();
+        }
+        let mut it = CopyRehearsal::new(7, 1);
+        it.host.logs[0] = last_batch(0, &MORE, 5, options);
+        it.source.logs[0] = it.host.logs[0].clone();
+        it.pass(is_running.into());
+        it.source.logs[0].batches = vec![(builder.finish(&mut bytes).unwrap(), bytes)];
+        it
+    };
+    for is_running in [false, true] {
+        merged(b"dxfgh", is_running).stops_unchanged(StopCause::Diverged);
+        let mut it = merged(b"defgh", is_running);
+        it.goes_on();
+        let ((header, bytes), mut section) = (&it.host.logs[0].batches[1], Vec::new());
+        let batch = Batch::first(bytes).unwrap();
+        let records = batch.records(MIB, &mut section).unwrap().map(Result::unwrap);
+        let records = Vec::from_iter(records.map(|it| (it.offset.get(), it.value.unwrap()[0])));
+        assert_eq!((records, header.base_sequence), (vec![(3, b'g'), (4, b'h')], 2));
+    }
+}
+
+#[test]
 fn only_a_repartition_topic_moves_past_deleted_records() {
     for (name, is_compacted, goes_on) in [
         ("app-by-shop-repartition", false, true),

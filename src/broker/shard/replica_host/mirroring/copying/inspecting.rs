@@ -9,7 +9,7 @@ use super::super::MIRROR_DISK;
 use super::MirrorContext;
 use crate::io::{DiskDone, DiskOp, DiskQueue, DiskResult};
 use crate::log::Part;
-use crate::mirror::copy::{Inspection, Likeness};
+use crate::mirror::copy::{BatchComparison, Inspection};
 use crate::partitions::{Answer, Ask, Job};
 use crate::record::{BatchHeader, HEADER_BYTES};
 use crate::store::Owner;
@@ -117,8 +117,8 @@ impl Inspector {
         }
     }
 
-    pub(super) fn compared(&mut self, key: usize, likeness: Likeness) {
-        self.end(key, Inspection::Compared(likeness));
+    pub(super) fn compared(&mut self, key: usize, comparison: BatchComparison) {
+        self.end(key, Inspection::Compared(comparison));
     }
 
     fn gather(&mut self, ctx: &mut MirrorContext<'_>, key: usize) {

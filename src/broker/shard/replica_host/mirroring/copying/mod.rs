@@ -160,10 +160,10 @@ impl MirrorPart for Copying {
     }
 
     fn computed(&mut self, _: &mut MirrorContext<'_>, key: u64, result: JobResult) {
-        let JobResult::Compared(likeness) = result else {
+        let JobResult::Compared(comparison) = result else {
             unreachable!("a comparison has given {result:?}")
         };
-        self.inspector.compared(key as usize, likeness);
+        self.inspector.compared(key as usize, comparison);
     }
 
     fn report(
