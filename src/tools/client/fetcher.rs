@@ -203,6 +203,19 @@ impl Fetcher {
         wait: Duration,
         mut take: impl FnMut(&Span, &Record<'_>) -> Flow,
     ) -> Result<Progress, ClientError> {
+        self.poll_with_headers(wait, |span, _, record| take(span, record))
+    }
+
+    /// Like [`Self::poll`], and gives `take` the header of each record's batch.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Self::poll`].
+    pub fn poll_with_headers(
+        &mut self,
+        wait: Duration,
+        mut take: impl FnMut(&Span, &BatchHeader, &Record<'_>) -> Flow,
+    ) -> Result<Progress, ClientError> {
         self.restart_replaced_topics();
         let open = self.spans.iter().filter(|span| !span.is_done() || self.awaits_check(span));
         let by_leader = grouped(open.map(|it| (self.topics[it.topic].leader(it.partition), *it)));
@@ -259,7 +272,7 @@ impl Fetcher {
         leader: i32,
         pending: Pending,
         flow: &mut Flow,
-        take: &mut impl FnMut(&Span, &Record<'_>) -> Flow,
+        take: &mut impl FnMut(&Span, &BatchHeader, &Record<'_>) -> Flow,
     ) -> Result<(), ClientError> {
         let answer = self.cluster.node(leader)?.receive(pending)?;
         let response: FetchResponse<'_> = answer.decode()?;
@@ -302,7 +315,7 @@ impl Fetcher {
         &mut self,
         topic: usize,
         data: &PartitionData<'_>,
-        take: &mut impl FnMut(&Span, &Record<'_>) -> Flow,
+        take: &mut impl FnMut(&Span, &BatchHeader, &Record<'_>) -> Flow,
     ) -> Result<Flow, ClientError> {
         let index = data.partition_index;
         let name = &self.topics[topic].name;
@@ -645,7 +658,7 @@ fn take_batch(
     aborted: &mut AbortedFilter,
     span: &mut Span,
     (scratch, limits, warnings): (&mut Vec<u8>, FetchLimits, &mut Vec<String>),
-    take: &mut impl FnMut(&Span, &Record<'_>) -> Flow,
+    take: &mut impl FnMut(&Span, &BatchHeader, &Record<'_>) -> Flow,
 ) -> Result<Flow, ClientError> {
     let header = batch.header();
     let fault = || damaged(topic, span.partition, header.base_offset);
@@ -671,7 +684,7 @@ fn take_batch(
             if record.offset < span.position || behind {
                 continue;
             }
-            if take(span, &record) == Flow::Enough {
+            if take(span, header, &record) == Flow::Enough {
                 span.position = record.offset.plus(1);
                 return Ok(Flow::Enough);
             }

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{BuildHasher as _, Hash as _, Hasher as _, RandomState};
 
-use crate::record::Record;
+use crate::mirror::copy::lacks_records;
+use crate::record::{BatchHeader, Record};
 
 /// The indexes of the two sides.
 pub(super) const SOURCE: usize = 0;
@@ -15,15 +16,29 @@ pub(super) struct RecordDigest {
     key: Option<u64>,
     content: u64,
     is_tombstone: bool,
+    timestamp: i64,
+    /// Set if its batch has lost records.
+    is_beside_gap: bool,
 }
 
 impl RecordDigest {
-    pub(super) fn of(record: &Record<'_>, seed: &RandomState) -> Self {
+    pub(super) fn of(header: &BatchHeader, record: &Record<'_>, seed: &RandomState) -> Self {
         let mut content = seed.build_hasher();
-        (record.timestamp.get(), record.value).hash(&mut content);
+        record.value.hash(&mut content);
         record.headers.iter().for_each(|it| (it.key, it.value).hash(&mut content));
         let (offset, key) = (record.offset.get(), record.key.map(|it| seed.hash_one(it)));
-        Self { offset, key, content: content.finish(), is_tombstone: record.value.is_none() }
+        Self {
+            offset,
+            key,
+            content: content.finish(),
+            is_tombstone: record.value.is_none(),
+            timestamp: record.timestamp.get(),
+            is_beside_gap: lacks_records(header),
+        }
+    }
+
+    fn has_content_of(&self, other: &Self) -> bool {
+        (self.key, self.content) == (other.key, other.content)
     }
 }
 
@@ -47,6 +62,8 @@ pub(super) struct PartitionComparison {
     /// Offsets that only one side has.
     unmatched: Option<DifferingRange>,
     pub(super) equal: u64,
+    /// Those of `equal` whose timestamps the source's compaction has changed.
+    pub(super) shifted: u64,
 }
 
 impl PartitionComparison {
@@ -65,8 +82,7 @@ impl PartitionComparison {
         {
             let pair = self.waiting.each_mut().map(|it| it.pop_front_if(|it| it.offset == offset));
             match pair {
-                [Some(one), Some(other)] if one == other => self.equal += 1,
-                [Some(_), Some(_)] => self.changed = widened(self.changed, offset),
+                [Some(original), Some(copy)] => self.compare(&original, &copy),
                 _ if self.is_compacted => {}
                 _ => self.unmatched = widened(self.unmatched, offset),
             }
@@ -75,6 +91,18 @@ impl PartitionComparison {
                     self.latest.entry(key).or_default()[side] = (!is_tombstone).then_some(offset);
                 }
             }
+        }
+    }
+
+    /// Redpanda's compaction shifts the timestamps in a batch that loses records. The copy has those
+    /// that were written.
+    fn compare(&mut self, original: &RecordDigest, copy: &RecordDigest) {
+        let is_shifted = original.timestamp != copy.timestamp;
+        if original.has_content_of(copy) && (!is_shifted || original.is_beside_gap) {
+            self.equal += 1;
+            self.shifted += u64::from(is_shifted);
+        } else {
+            self.changed = widened(self.changed, copy.offset);
         }
     }
 
@@ -107,6 +135,15 @@ impl PartitionComparison {
 mod tests {
     use super::*;
 
+    const RECORD: RecordDigest = RecordDigest {
+        offset: 0,
+        key: None,
+        content: 0,
+        is_tombstone: false,
+        timestamp: 5,
+        is_beside_gap: false,
+    };
+
     /// A letter is a key at the offset of its place. Upper case is a tombstone, and `.` a gap.
     fn counts(is_compacted: bool, logs: [&str; 2], start: i64) -> [u64; 3] {
         let (mut comparison, end) =
@@ -116,7 +153,7 @@ mod tests {
             for (offset, letter) in (0..).zip(log.bytes()).filter(|it| it.1 != b'.') {
                 let (key, is_tombstone) =
                     (Some(letter.to_ascii_lowercase().into()), letter.is_ascii_uppercase());
-                records.push((side, RecordDigest { offset, key, content: 0, is_tombstone }));
+                records.push((side, RecordDigest { offset, key, is_tombstone, ..RECORD }));
             }
         }
         records.iter().for_each(|it| comparison.push(it.0, it.1));
@@ -127,6 +164,24 @@ mod tests {
             .filter(|it| it.1.offset >= end)
             .for_each(|it| comparison.supersede(it.0, it.1));
         comparison.differences(start).map(|it| it.1.map_or(0, |it| it.0))
+    }
+
+    #[test]
+    fn only_a_batch_that_has_lost_records_at_the_source_excuses_another_timestamp() {
+        let beside_gap = RecordDigest { is_beside_gap: true, ..RECORD };
+        for (original, copy, expected) in [
+            (RECORD, beside_gap, (1, 0)),
+            (RecordDigest { timestamp: 6, ..beside_gap }, RECORD, (1, 1)),
+            (RecordDigest { timestamp: 6, ..RECORD }, beside_gap, (0, 0)),
+            (RecordDigest { timestamp: 6, content: 1, ..beside_gap }, RECORD, (0, 0)),
+        ] {
+            let mut comparison = PartitionComparison::new(true);
+            comparison.push(SOURCE, original);
+            comparison.push(TARGET, copy);
+            comparison.advance(1);
+            assert_eq!((comparison.equal, comparison.shifted), expected);
+            assert_eq!(comparison.differences(0)[0].1.is_some(), expected.0 == 0);
+        }
     }
 
     #[test]

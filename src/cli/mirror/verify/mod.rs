@@ -53,6 +53,8 @@ struct VerifyFindings {
     partitions: u64,
     /// The records that are equal on both sides.
     records: u64,
+    /// Those of `records` whose timestamps the source's compaction has changed.
+    shifted: u64,
     /// The source's offsets after the common range.
     uncopied: u64,
     groups: u64,
@@ -172,6 +174,7 @@ impl VerifyFindings {
                 ("verdict", Json::Raw(serde_json::json!(verdict).to_string())),
                 ("partitions", self.partitions.into()),
                 ("equal_records", self.records.into()),
+                ("shifted_timestamps", self.shifted.into()),
                 ("uncopied_offsets", self.uncopied.into()),
                 ("groups", self.groups.into()),
                 ("skipped_groups", texts(&self.skipped_groups)),
@@ -192,6 +195,10 @@ impl VerifyFindings {
                 .iter()
                 .map(|it| format!("skipped: group {} is in use here\n", it.escape_debug())),
         );
+        lines.extend((self.shifted > 0).then(|| {
+            let records = units::count(self.shifted, "record");
+            format!("note: the source's compaction has shifted the timestamps of {records}\n")
+        }));
         let counts = [
             (self.records, "equal record"),
             (self.partitions, "partition"),

@@ -73,8 +73,8 @@ impl TopicReader<'_> {
             patience.left().ok_or_else(|| {
                 ClientError::Invalid("a broker returns no records before its end".to_owned())
             })?;
-            fetcher.poll(FETCH_WAIT, |span, record| {
-                take(span.partition, RecordDigest::of(record, &self.seed));
+            fetcher.poll_with_headers(FETCH_WAIT, |span, header, record| {
+                take(span.partition, RecordDigest::of(header, record, &self.seed));
                 Flow::More
             })?;
         }
@@ -174,6 +174,7 @@ impl TopicReader<'_> {
             findings.partitions += 1;
             for comparison in [&comparisons, &unstable].iter().filter_map(|it| it.get(index)) {
                 findings.records += comparison.equal;
+                findings.shifted += comparison.shifted;
                 for (what, range) in comparison.differences(later_starts[index][SOURCE].get()) {
                     let text = |(count, first, last)| {
                         format!("{name}: {what}: {count}, at offsets {first} to {last}")
