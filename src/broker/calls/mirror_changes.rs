@@ -2,7 +2,7 @@
 
 use super::arrays::lists_of;
 use crate::acl::{Acl, AclEffect, AclOperation, AclPattern, AclResource};
-use crate::config::{MirrorStop, StopCause};
+use crate::config::{CopyEnd, MirrorStop, StopCause};
 use crate::controller::{MirrorChange, MirrorRefusal};
 use crate::protocol::messages::alter_partition::{
     AlterPartitionRequest, AlterPartitionResponse, MirrorItem, MirrorItemAcl, MirrorItemSetting,
@@ -90,9 +90,13 @@ fn item(change: &MirrorChange) -> MirrorItem<'_> {
             source_offset: stop.source.get(),
             ..of_leader(STOP, id, leader_epoch)
         },
-        MirrorChange::Reset { id, leader_epoch, at } => {
-            MirrorItem { time_ms: at.get(), ..of_leader(RESET, id, leader_epoch) }
-        }
+        // The fields of a stop carry the log end after the reset, and the reset's epoch.
+        MirrorChange::Reset { id, leader_epoch, at, end } => MirrorItem {
+            time_ms: at.get(),
+            log_end: end.map_or(0, |it| it.offset.get() + 1),
+            source_offset: end.map_or(0, |it| it.leader_epoch.get().into()),
+            ..of_leader(RESET, id, leader_epoch)
+        },
         MirrorChange::SkipProducerIds { id, highest } => MirrorItem {
             later_kind: SKIP_PRODUCER_IDS,
             producer_id: highest.get(),
@@ -146,7 +150,14 @@ pub(crate) fn change_of(item: &MirrorItem<'_>) -> Option<MirrorChange> {
             let stop = MirrorStop { cause: StopCause::from_name(item.stop_cause), at, source };
             MirrorChange::Stop { id, leader_epoch, stop }
         }
-        RESET => MirrorChange::Reset { id, leader_epoch, at: time },
+        RESET => {
+            let epoch = i32::try_from(item.source_offset).ok().filter(|_| item.log_end > 0);
+            let end = epoch.map(|epoch| CopyEnd {
+                leader_epoch: LeaderEpoch::new(epoch),
+                offset: Offset::new(item.log_end - 1),
+            });
+            MirrorChange::Reset { id, leader_epoch, at: time, end }
+        }
         ACLS => MirrorChange::Acls { mirror: item.mirror.into(), acls: acls()? },
         REVOKED_ACLS => MirrorChange::RevokedAcls { mirror: item.mirror.into(), acls: acls()? },
         SKIP_PRODUCER_IDS => {
@@ -195,6 +206,7 @@ mod tests {
         let (topic, source_topic) = (Uuid::from_halves(1, 2), Uuid::from_halves(3, 4));
         let id = TopicPartition { topic, partition: PartitionIndex::new(5) };
         let (leader_epoch, since) = (LeaderEpoch::new(6), Timestamp::new(7));
+        let end = CopyEnd { leader_epoch: LeaderEpoch::new(4), offset: Offset::ZERO };
         let settings = || BTreeMap::from([("a".to_owned(), "b".to_owned())]);
         let acl = MirrorItemAcl {
             resource_type: 3,
@@ -207,7 +219,8 @@ mod tests {
         };
         let mut changes = vec![
             MirrorChange::Update { topic, partitions: 8, settings: settings() },
-            MirrorChange::Reset { id, leader_epoch, at: since },
+            MirrorChange::Reset { id, leader_epoch, at: since, end: None },
+            MirrorChange::Reset { id, leader_epoch, at: since, end: Some(end) },
             MirrorChange::SkipProducerIds { id, highest: ProducerId::new(11) },
             MirrorChange::Acls { mirror: "m".into(), acls: vec![acl_of(&acl).unwrap()] },
             MirrorChange::RevokedAcls { mirror: "m".into(), acls: vec![acl_of(&acl).unwrap()] },

@@ -178,8 +178,8 @@ fn records_of(change: &MirrorChange) -> usize {
             TOPIC_RECORDS + partitions.unsigned_abs() as usize + of_settings.sum::<usize>()
         }
         MirrorChange::Stop { .. } | MirrorChange::SkipProducerIds { .. } => 1,
-        // The last reset of a topic changes its state and its time.
-        MirrorChange::Reset { .. } => 2,
+        // The last reset of a topic changes its state, its time and its list of ends.
+        MirrorChange::Reset { .. } => 3,
         MirrorChange::Acls { acls, .. } => acls.iter().map(records_of_acl).sum(),
         MirrorChange::RevokedAcls { acls, .. } => acls.iter().map(records_of_acl).sum(),
     }

@@ -42,7 +42,7 @@ impl Partitions<'_> {
                 skips_reset,
             } => {
                 let limits = (offset, bytes_max, first_whole, read_committed);
-                if skips_reset && self.store.partition(slot).producers.resets().contains(&offset) {
+                if skips_reset && self.store.partition(slot).has_reset_at(offset) {
                     return self.read_after_reset(id, slot, limits, current_leader_epoch, reply);
                 }
                 self.read(slot, limits, (Some(current_leader_epoch), last_fetched_epoch), reply)

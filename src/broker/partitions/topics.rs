@@ -160,8 +160,13 @@ impl TopicEntry {
             tiering: self.tiering,
             copy_lag: self.settings.tiering.copy_lag(self.settings.cleanup),
             is_internal: self.is_internal(),
-            copy: self.copy_mode(),
+            copy: self.copy_end(partition).map_or(self.copy_mode(), CopyMode::Switched),
         }
+    }
+
+    fn copy_end(&self, partition: PartitionIndex) -> Option<config::CopyEnd> {
+        let switched = self.settings.mirror.as_ref().filter(|it| it.state == MirrorState::Switched);
+        switched?.copy_ends.get(&partition.get()).copied()
     }
 
     pub fn copy_mode(&self) -> CopyMode {
@@ -177,7 +182,7 @@ impl TopicEntry {
     pub(crate) fn read_only_reason(&self) -> Option<String> {
         let name = &self.settings.mirror.as_ref()?.name;
         Some(match self.copy_mode() {
-            CopyMode::Writable => return None,
+            CopyMode::Writable | CopyMode::Switched(_) => return None,
             CopyMode::Draining => {
                 format!("mirror {name} is moving the topic to another cluster: write there")
             }

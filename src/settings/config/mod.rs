@@ -57,9 +57,10 @@ pub use group::{
 };
 pub use listener::{Endpoint, Listener, SecurityProtocol, parse_address};
 pub use mirror::{
-    MirrorSettings, MirrorSource, MirrorState, MirrorStop, StopCause, StoredMirror, TopicMirror,
-    WITHHELD_SECRET, can_be_mirrored, check_mirror, check_mirror_value, is_mirror_client_property,
-    is_mirror_name, is_mirror_setting, mirror_setting, split_mirror_setting, unrepeated_secret,
+    CopyEnd, MirrorSettings, MirrorSource, MirrorState, MirrorStop, StopCause, StoredMirror,
+    TopicMirror, WITHHELD_SECRET, can_be_mirrored, check_mirror, check_mirror_value,
+    is_mirror_client_property, is_mirror_name, is_mirror_setting, mirror_setting,
+    split_mirror_setting, unrepeated_secret,
 };
 pub use nearest::nearest;
 pub use objective::{LatencyObjective, OBJECTIVES};

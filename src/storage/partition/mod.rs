@@ -8,7 +8,7 @@ mod tier;
 mod timeline;
 mod waiting;
 
-use crate::config::{CleanupSettings, CopyLag, TierMode};
+use crate::config::{CleanupSettings, CopyEnd, CopyLag, TierMode};
 use crate::log::{LeaderEpochs, Log, LogSettings, Place, ReadEnd};
 use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, BatchTime, Stamp};
@@ -48,7 +48,7 @@ pub enum Durability {
 /// How mirroring restricts the writers of a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum CopyMode {
-    /// An ordinary or a switched topic.
+    /// An ordinary topic, or one that an earlier release has switched.
     #[default]
     Writable,
     /// Only the markers of this cluster's transactions are appended.
@@ -57,12 +57,26 @@ pub enum CopyMode {
     Copying,
     /// Only the batches that end the copy are appended.
     Switching,
+    /// Writable, once the log has this reset or a later one.
+    Switched(CopyEnd),
 }
 
 impl CopyMode {
     /// Whether the partition's producers and open transactions belong to another cluster.
     pub fn is_copy(self) -> bool {
         matches!(self, Self::Copying | Self::Switching)
+    }
+}
+
+impl Partition {
+    /// A log that began in the bucket, or that Kafka has written, knows its reset only from the
+    /// metadata. It has had a later leader then.
+    pub fn has_reset_at(&self, offset: Offset) -> bool {
+        self.producers.resets().contains(&offset)
+            || matches!(self.settings.copy, CopyMode::Switched(reset)
+                if reset.offset == offset
+                    && reset.leader_epoch < self.leader_epoch
+                    && self.epochs.epoch_at(offset) == Some(reset.leader_epoch))
     }
 }
 

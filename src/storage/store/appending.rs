@@ -145,7 +145,7 @@ impl Store {
     }
 
     /// `led_in` is the epoch of a copy's leader, and `None` on a follower.
-    fn append_at_offsets(
+    pub(super) fn append_at_offsets(
         &mut self,
         slot: u32,
         batches: &[u8],
@@ -181,7 +181,7 @@ impl Store {
             (after, position) = (header.next_offset(), position + header.total_bytes());
             let partition = &mut self.table[slot];
             partition.unsettled.queued += u32::from(outcome == Outcome::NoRoom);
-            // After the switch, no leader would append a lost reset again.
+            // After the switch, only an unclean election or a restore may lose the reset.
             if !partition.acknowledges_from_memory(&header) || is_producer_reset(&header) {
                 partition.unsettled.end = after;
             }
@@ -247,10 +247,11 @@ impl Store {
             return Outcome::Answered(Err(AppendError::NotHere));
         }
         if partition.settings.copy != CopyMode::Writable
-            && copies::refuses(class, partition, batch.header)
+            && let Err(error) = self.admit_to_copy(class, slot, batch.header, now)
         {
-            return Outcome::Answered(Err(AppendError::Mirrored));
+            return Outcome::Answered(Err(error));
         }
+        let partition = &mut self.table[slot];
         if self.roles.checks_appends()
             && let Err(error) =
                 self.roles.admit(class, partition, batch.header, reply, now, &mut self.out)

@@ -135,6 +135,7 @@ impl Store {
         for _ in 0..LOOKS_PER_TURN {
             let Some(id) = self.retention.next_partition() else { break };
             if let Some(slot) = self.slot(id) {
+                self.renew_reset(slot, now);
                 self.check_retention(slot, now);
             }
         }

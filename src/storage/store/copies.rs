@@ -2,6 +2,7 @@
 
 use super::AppendError;
 use super::append::AppendClass;
+use super::lost_resets::lacks_reset;
 use crate::partition::{CopyMode, Partition, SequenceCheck};
 use crate::planted::{Bug, planted};
 use crate::record::BatchHeader;
@@ -33,7 +34,7 @@ pub(super) fn check_copy(
     };
     if !partition.is_leader() || partition.leader_epoch != leader_epoch {
         Err(AppendError::NotHere)
-    } else if !partition.settings.copy.is_copy() {
+    } else if !partition.settings.copy.is_copy() && !lacks_reset(partition) {
         Err(AppendError::Mirrored)
     } else if after != partition.end().offset || header.base_offset < after {
         Err(AppendError::OutOfOrder)
@@ -65,6 +66,7 @@ pub(super) fn refuses(
         (CopyMode::Draining, AppendClass::Ordinary) => {
             !matches!(producers.check(header, false), SequenceCheck::Duplicate(_))
         }
+        (CopyMode::Switched(_), _) => false,
         _ => true,
     }
 }

@@ -30,6 +30,7 @@ mod lane;
 mod lanes;
 mod layout;
 mod lifecycle;
+mod lost_resets;
 mod meta_properties;
 mod output;
 mod owner;

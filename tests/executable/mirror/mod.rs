@@ -7,6 +7,7 @@ mod evidence;
 mod interrupted;
 mod left_behind;
 mod losses;
+mod lost_resets;
 mod offsets;
 mod proxy;
 mod read_only;

@@ -8,7 +8,7 @@ use crate::peers::ReceivedFrame;
 use crate::protocol::{Call, CallFailure};
 use crate::record::BatchHeader;
 use crate::store::AppendError;
-use crate::types::{NodeId, Offset, Timestamp, TopicPartition, Uuid};
+use crate::types::{LeaderEpoch, NodeId, Offset, Timestamp, TopicPartition, Uuid};
 
 use super::BatchComparison;
 
@@ -66,6 +66,8 @@ pub struct LocalLog {
     pub end: Offset,
     pub high_watermark: Offset,
     pub durable_end: Offset,
+    /// The leader epoch of the last batch.
+    pub last_epoch: Option<LeaderEpoch>,
     pub open_transactions: usize,
     /// Set while batches are queued, or the partition changes its shard or its disk.
     pub is_busy: bool,

@@ -42,7 +42,7 @@ pub use self::pace::{ByteDebt, CopyShare};
 use self::partition::{CopyStage, Doubt, PartitionCopy, Setback, StartEvidence};
 pub use self::rehearsal::{rehearsal_seeds, rehearse};
 use self::requests::{AskedCopy, FETCH_BY_ID};
-use crate::config::{MirrorStop, StopCause};
+use crate::config::{CopyEnd, MirrorStop, StopCause};
 use crate::controller::MirrorChange;
 use crate::planted::{Bug, planted};
 use crate::protocol::{Call, ErrorCode};
@@ -508,7 +508,10 @@ impl MirrorCopier {
         }
         copy.recovered();
         if !is_reported {
-            host.request(MirrorChange::Reset { id, leader_epoch: copy.own_epoch, at });
+            let end = log.and_then(|log| {
+                Some(CopyEnd { leader_epoch: log.last_epoch?, offset: log.end.plus(-1) })
+            });
+            host.request(MirrorChange::Reset { id, leader_epoch: copy.own_epoch, at, end });
             self.set_timer(id, Some(REPEAT));
         }
     }

@@ -58,6 +58,7 @@ impl Roles<'_> {
             self.following.succeed(now.instant, id, predecessor);
         } else {
             self.lead(now, slot, id, state);
+            self.service.store_mut().renew_reset(slot, now);
         }
     }
 

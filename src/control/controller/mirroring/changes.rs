@@ -11,7 +11,7 @@ use super::{NO_DELETION, Settings, producer_ids, stored_mirror};
 use crate::acl::{Acl, AclEffect, AclResource};
 use crate::config::MirrorState::{Copying, Draining, Paused, Switched, Switching};
 use crate::config::{
-    MirrorSettings, MirrorStop, Operation, TopicMirror, can_be_mirrored, is_mirror_setting,
+    CopyEnd, MirrorSettings, MirrorStop, Operation, TopicMirror, can_be_mirrored, is_mirror_setting,
 };
 use crate::controller::create_partitions::{self, GrowthOrigin};
 use crate::controller::placement::{INTERNAL_REPLICAS, PARTITIONS_MAX};
@@ -46,6 +46,7 @@ pub enum MirrorChange {
         replaces: Option<Uuid>,
     },
     /// Adds partitions to a topic that is copying, and sets these settings. Its other settings stay.
+    /// Of the settings `mirror.*`, this and a creation take only [`TopicMirror::SCHEMAS_TOPIC`].
     Update {
         topic: Uuid,
         partitions: i32,
@@ -66,6 +67,8 @@ pub enum MirrorChange {
         id: TopicPartition,
         leader_epoch: LeaderEpoch,
         at: Timestamp,
+        /// `None` from an earlier release.
+        end: Option<CopyEnd>,
     },
     /// Creates the missing ACLs, in this order.
     Acls {
@@ -118,9 +121,12 @@ impl MarkedTopic<'_> {
         }
     }
 
-    fn reset(&mut self, partition: i32, at: Timestamp) {
+    fn reset(&mut self, partition: i32, at: Timestamp, end: Option<CopyEnd>) {
         if self.mirror.state != Switching || !self.mirror.reset.insert(partition) {
             return;
+        }
+        if let Some(end) = end {
+            TopicMirror::append(&mut self.settings, TopicMirror::COPY_ENDS, &end.item(partition));
         }
         let is_last = self.mirror.reset.len() >= self.topic.partitions.len();
         if !is_last && !planted(Bug::MirrorSwitchesAtFirstReset) {
@@ -135,6 +141,30 @@ impl MarkedTopic<'_> {
         self.settings.insert(TopicMirror::STATE.to_owned(), Switched.name().to_owned());
         self.settings.insert(TopicMirror::SINCE.to_owned(), at.get().to_string());
     }
+}
+
+/// The record for the [`TopicMirror::SCHEMAS_TOPIC`] of a change. An empty value removes it.
+fn schemas_mark(topic: &str, settings: &Settings) -> Option<MetadataRecord> {
+    let name = TopicMirror::SCHEMAS_TOPIC;
+    let id = Some(settings.get(name)?.as_str()).filter(|it| it.parse::<Uuid>().is_ok());
+    Some(MetadataRecord::setting(resource_type::TOPIC, topic, name, id))
+}
+
+/// The records that make a new topic a copy.
+fn new_marks(creation: &MirrorChange) -> Vec<MetadataRecord> {
+    let MirrorChange::Create { mirror, topic, source_topic, settings, since, .. } = creation else {
+        unreachable!("{creation:?} creates no topic")
+    };
+    let marks = [
+        (TopicMirror::NAME, mirror.to_string()),
+        (TopicMirror::SOURCE_TOPIC, source_topic.to_string()),
+        (TopicMirror::STATE, Copying.name().to_owned()),
+        (TopicMirror::SINCE, since.get().to_string()),
+    ];
+    let marks = marks.map(|(name, value)| {
+        MetadataRecord::setting(resource_type::TOPIC, topic, name, Some(&value))
+    });
+    marks.into_iter().chain(schemas_mark(topic, settings)).collect()
 }
 
 /// The decision on one request, while it is being made.
@@ -189,8 +219,8 @@ impl MirrorDraft<'_> {
                 (Some(topic), MirrorChange::Stop { stop, .. }) => {
                     topic.stop(id.partition.get(), *stop)
                 }
-                (Some(topic), MirrorChange::Reset { at, .. }) => {
-                    topic.reset(id.partition.get(), *at)
+                (Some(topic), MirrorChange::Reset { at, end, .. }) => {
+                    topic.reset(id.partition.get(), *at, *end)
                 }
                 _ => {}
             }
@@ -226,6 +256,8 @@ impl MirrorDraft<'_> {
         for (index, change) in self.changes.iter().enumerate() {
             let MirrorChange::Update { topic, partitions, settings } = change else { continue };
             let Some(topic) = image.topic(*topic).filter(is_copying) else { continue };
+            let mark = schemas_mark(&topic.name, settings);
+            self.add(Vec::from_iter(mark), &[index]);
             let set =
                 |(name, value)| SettingChange { name, operation: Some(Operation::Set), value };
             altered.push(index);
@@ -406,17 +438,16 @@ impl MirrorDraft<'_> {
     fn create_topics(&mut self) {
         let image = self.image;
         let defaults = ReplicaDefaults::of(image, self.policy.settings);
-        let (mut indexes, mut topics, mut marks) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut indexes, mut topics) = (Vec::new(), Vec::new());
         for (index, change) in self.changes.iter().enumerate() {
             let MirrorChange::Create {
                 mirror,
                 topic,
-                source_topic,
                 partitions,
                 replicas,
                 settings,
-                since,
                 replaces,
+                ..
             } = change
             else {
                 continue;
@@ -428,12 +459,6 @@ impl MirrorDraft<'_> {
                 let mut new = self.new_topic(topic, *partitions, settings);
                 self.match_source(&mut new, &defaults, (*replicas, settings));
                 topics.push(new);
-                marks.push([
-                    (TopicMirror::NAME, mirror.to_string()),
-                    (TopicMirror::SOURCE_TOPIC, source_topic.to_string()),
-                    (TopicMirror::STATE, Copying.name().to_owned()),
-                    (TopicMirror::SINCE, since.get().to_string()),
-                ]);
             }
         }
         if topics.is_empty() {
@@ -459,12 +484,8 @@ impl MirrorDraft<'_> {
         let mut records =
             Vec::from_iter(results.iter().flatten().filter_map(|it| removal(&it.name)));
         records.extend(decision.records);
-        for (result, marks) in results.iter().zip(marks) {
-            let Ok(created) = result else { continue };
-            records.extend(marks.map(|(name, value)| {
-                MetadataRecord::setting(resource_type::TOPIC, &created.name, name, Some(&value))
-            }));
-        }
+        let created = results.iter().zip(&indexes).filter(|it| it.0.is_ok());
+        records.extend(created.flat_map(|(_, index)| new_marks(&self.changes[*index])));
         self.note_failures(&results, &indexes);
         self.add(records, &indexes);
     }

@@ -221,6 +221,11 @@ fn review_topic(
     // Until the reverse has finished, either site may be the next to take the clients.
     if to == Some(Draining) {
         after.remove(TopicMirror::SWITCHES);
+        // The next records may come from another source.
+        after.remove(TopicMirror::SCHEMAS_TOPIC);
+    }
+    if matches!(to, Some(Copying | Paused)) {
+        TopicMirror::remove(after, &[TopicMirror::COPY_ENDS]);
     }
     if !after.contains_key(TopicMirror::STOPPED) {
         TopicMirror::remove(after, &[TopicMirror::STOPPED]);
@@ -251,9 +256,11 @@ fn check_mark(name: &str, value: &str) -> Result<(), String> {
         }
         TopicMirror::SWITCHES if value.parse::<u32>().is_err() => Some("expected a count"),
         TopicMirror::RECOPY if !matches!(value, "true" | "false") => Some("expected true or false"),
-        TopicMirror::STOPPED | TopicMirror::RESET | TopicMirror::FIRST_PRODUCER => {
-            Some("only brokers set this")
-        }
+        TopicMirror::STOPPED
+        | TopicMirror::RESET
+        | TopicMirror::COPY_ENDS
+        | TopicMirror::SCHEMAS_TOPIC
+        | TopicMirror::FIRST_PRODUCER => Some("only brokers set this"),
         _ => None,
     };
     problem.map_or(Ok(()), |problem| Err(format!("{name:.100}: {problem}")))

@@ -48,6 +48,9 @@ pub(super) static OWN_ROWS: &[Definition] = &[
          it, all groups."),
     row("mirror.NAME.acls", Boolean, Some("false"), Any, ClusterWide, Effective,
         "Whether the ACLs of the mirrored topics and groups are copied."),
+    optional("mirror.NAME.moved.topics", List, Items,
+        "The switched topics that were deleted, or have lost their mirror.name; the controller sets \
+         this, so that their applications keep their ACLs."),
     row("mirror.NAME.bytes.per.second", Long, Some("0"), from(0), ClusterWide, Effective,
         "The rate at which each broker copies records; 0 means no limit."),
     row("mirror.NAME.offsets.interval.ms", Int, Some("5000"), from(10), ClusterWide, Effective,
@@ -129,4 +132,10 @@ pub(super) static TOPIC_ROWS: &[Definition] = &[
          copy last."),
     mark("mirror.first.producer.id",
         "The cluster gives new producers no lower id, since the copied records have such ids."),
+    mark("mirror.copy.ends",
+        "The resets of the last switch, as PARTITION:LEADER_EPOCH:OFFSET; a long list continues in \
+         mirror.copy.ends.1 and so on."),
+    mark("mirror.schemas.topic.id",
+        "The id of this cluster's _schemas, if it has the source's schemas without being this \
+         mirror's copy."),
 ];

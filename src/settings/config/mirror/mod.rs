@@ -19,7 +19,7 @@ use std::sync::Arc;
 pub use self::checks::{check_mirror, check_mirror_value, unrepeated_secret};
 use self::pattern::MirrorPattern;
 pub use self::source::{MirrorSource, WITHHELD_SECRET};
-pub use self::topic::{MirrorStop, StopCause, TopicMirror};
+pub use self::topic::{CopyEnd, MirrorStop, StopCause, TopicMirror};
 use super::definitions;
 
 type Settings = BTreeMap<String, String>;
@@ -133,6 +133,7 @@ impl<'a> StoredMirror<'a> {
     /// A mirror exists while it has this key.
     pub const BOOTSTRAP: &'static str = "bootstrap.servers";
     pub const STATE: &'static str = "state";
+    pub const MOVED_TOPICS: &'static str = "moved.topics";
 
     pub fn all(all: &'a Settings) -> impl Iterator<Item = Self> {
         let keys = with_prefix(all, PREFIX).filter_map(|(rest, _)| rest.split_once('.'));
@@ -155,6 +156,12 @@ impl<'a> StoredMirror<'a> {
 
     pub fn cluster_id(self) -> &'a str {
         self.given("source.cluster.id").unwrap_or_default()
+    }
+
+    /// The switched topics that no longer show their switch.
+    pub fn moved_topics(self) -> impl Iterator<Item = &'a str> {
+        let names = self.given(Self::MOVED_TOPICS).unwrap_or_default().split(',');
+        names.map(str::trim).filter(|it| !it.is_empty())
     }
 
     /// The key of a secret that a restore has not brought back.

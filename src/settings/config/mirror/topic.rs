@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{MirrorState, Settings, with_prefix};
-use crate::types::{CollectTree as _, Offset, ProducerId, Timestamp, Uuid};
+use crate::types::{CollectTree as _, LeaderEpoch, Offset, ProducerId, Timestamp, Uuid};
 
 /// A list of partitions continues in `NAME.1`, `NAME.2` and so on after this size. No value then
 /// exceeds the protocol's limit, and an addition rewrites only the last piece.
@@ -124,6 +124,29 @@ impl fmt::Display for MirrorStop {
     }
 }
 
+/// The reset that has ended a partition's copy. A log that has this epoch at this offset has the
+/// reset there, since one leader writes each offset once.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct CopyEnd {
+    /// The epoch in which the reset was appended.
+    pub leader_epoch: LeaderEpoch,
+    pub offset: Offset,
+}
+
+impl CopyEnd {
+    /// The partition's item in [`TopicMirror::COPY_ENDS`].
+    pub fn item(self, partition: i32) -> String {
+        format!("{partition}:{}:{}", self.leader_epoch, self.offset)
+    }
+
+    fn from_item(item: &str) -> Option<(i32, Self)> {
+        let mut fields = item.split(':');
+        let partition = fields.next()?.parse().ok()?;
+        let leader_epoch = LeaderEpoch::new(fields.next()?.parse().ok()?);
+        Some((partition, Self { leader_epoch, offset: Offset::new(fields.next()?.parse().ok()?) }))
+    }
+}
+
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TopicMirror {
     pub name: Arc<str>,
@@ -136,6 +159,10 @@ pub struct TopicMirror {
     pub wants_recopy: bool,
     /// The partitions that have reported their reset in the running switch.
     pub reset: BTreeSet<i32>,
+    /// The resets of the last switch, by partition. An earlier release reports none.
+    pub copy_ends: BTreeMap<i32, CopyEnd>,
+    /// The id of the `_schemas` here, if it has the source's schemas without being this mirror's copy.
+    pub schemas_topic: Option<Uuid>,
     /// Orders two sites that have copied the topic from each other: the higher count belongs to the
     /// one that became the copy last. `None` before a reverse has finished, and after a cancelled one.
     pub switches: Option<u32>,
@@ -151,6 +178,8 @@ impl TopicMirror {
     pub const RECOPY: &str = "mirror.recopy";
     pub const SWITCHES: &str = "mirror.switches";
     pub const FIRST_PRODUCER: &str = "mirror.first.producer.id";
+    pub const COPY_ENDS: &str = "mirror.copy.ends";
+    pub const SCHEMAS_TOPIC: &str = "mirror.schemas.topic.id";
 
     /// Reads a topic's own settings. `None` for an ordinary topic.
     pub fn read(settings: &Settings) -> Option<Self> {
@@ -165,6 +194,8 @@ impl TopicMirror {
             stopped: items(Self::STOPPED).filter_map(MirrorStop::from_item).collect_tree(),
             wants_recopy: text(Self::RECOPY) == "true",
             reset: items(Self::RESET).filter_map(|it| it.parse::<i32>().ok()).collect_tree(),
+            copy_ends: items(Self::COPY_ENDS).filter_map(CopyEnd::from_item).collect_tree(),
+            schemas_topic: text(Self::SCHEMAS_TOPIC).parse().ok(),
             switches: text(Self::SWITCHES).parse().ok(),
         })
     }
@@ -197,14 +228,16 @@ impl TopicMirror {
     /// The name of the list if `setting` continues one, and otherwise `setting`.
     pub fn base_name(setting: &str) -> &str {
         match setting.rsplit_once('.') {
-            Some((list @ (Self::STOPPED | Self::RESET), piece)) if piece.parse::<u32>().is_ok() => {
+            Some((list @ (Self::STOPPED | Self::RESET | Self::COPY_ENDS), piece))
+                if piece.parse::<u32>().is_ok() =>
+            {
                 list
             }
             _ => setting,
         }
     }
 
-    /// Adds an item to the list [`Self::STOPPED`] or [`Self::RESET`].
+    /// Adds an item to the list [`Self::STOPPED`], [`Self::RESET`] or [`Self::COPY_ENDS`].
     pub fn append(settings: &mut Settings, list: &str, item: &str) {
         let name = |index| if index == 0 { list.to_owned() } else { format!("{list}.{index}") };
         let pieces = with_prefix(settings, list).count();

@@ -1,6 +1,8 @@
 //! The resets in a partition's log. Equal producer ids before and after a reset belong to producers
 //! of different clusters.
 
+use core::ops::Range;
+
 use super::{Gaps, Marker, Producers};
 use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, producer_reset};
@@ -28,6 +30,14 @@ impl Producers {
     /// The highest id below `end` among the producers that a reset would forget.
     pub fn highest_id_below(&self, end: ProducerId) -> Option<ProducerId> {
         self.entries.keys().copied().filter(|it| *it < end).max()
+    }
+
+    /// Whether each of the log's last `offsets` is the latest marker of a producer.
+    pub fn has_only_markers(&self, offsets: Range<Offset>) -> bool {
+        let count = offsets.end.get().abs_diff(offsets.start.get());
+        let markers =
+            self.entries.values().filter(|it| it.last_marker_offset >= Some(offsets.start));
+        count <= self.entries.len() as u64 && markers.count() as u64 == count
     }
 
     /// The offsets of the latest resets, ascending. Kafka's snapshots do not have them.

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::acl::{Acl, AclEffect, AclOperation, AclPattern, AclResource};
-use crate::config::{MirrorState, MirrorStop, StopCause, TopicMirror};
+use crate::config::{CopyEnd, MirrorState, MirrorStop, StopCause, TopicMirror};
 use crate::controller::{MirrorChange, drop_repeated_marks, voter_objection};
 use crate::metadata::{ControllerNode, SCHEMAS_LEVEL, Topic};
 use crate::types::{LeaderEpoch, ProducerId};
@@ -27,7 +27,7 @@ fn creation(topic: &str, partitions: i32, replaces: Option<Uuid>) -> MirrorChang
 }
 
 fn reset(id: TopicPartition, leader_epoch: LeaderEpoch) -> MirrorChange {
-    MirrorChange::Reset { id, leader_epoch, at: Timestamp::new(2) }
+    MirrorChange::Reset { id, leader_epoch, at: Timestamp::new(2), end: None }
 }
 
 impl ControlBench {
@@ -126,6 +126,26 @@ fn ten_thousand_partitions_stop_and_switch_in_few_records() {
     let copy = bench.copy();
     assert_eq!((copy.state, copy.since.get()), (MirrorState::Switched, 2));
     assert!(copy.stopped.is_empty() && copy.reset.is_empty());
+}
+
+#[test]
+fn the_resets_of_a_switch_are_stored_until_the_topic_is_a_copy_again() {
+    const END: CopyEnd =
+        CopyEnd { leader_epoch: LeaderEpoch::new(7), offset: Offset::new(1 << 40) };
+    let mut bench = ControlBench::mirroring(10_000, &[]);
+    bench.alter("t", "mirror.state=switching").unwrap();
+    let at_end = |id, leader_epoch| MirrorChange::Reset {
+        id,
+        leader_epoch,
+        at: Timestamp::new(2),
+        end: Some(END),
+    };
+    assert!(bench.report_all(&[1, 2, 3], at_end) < 30);
+    bench.refuses("t", "mirror.copy.ends=0:1:1", "only brokers");
+    bench.alter("t", "mirror.state=draining").unwrap();
+    assert_eq!(bench.copy().copy_ends.values().filter(|it| **it == END).count(), 10_000);
+    bench.alter("t", "mirror.state=paused").unwrap();
+    assert!(bench.copy().copy_ends.is_empty());
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! the switch.
 
 use super::*;
-use crate::config::TierMode;
+use crate::config::{CopyEnd, TierMode};
 use crate::partition::{CopyMode, LeaderTerms, SequenceCheck};
 use crate::record::{Attributes, producer_reset, seal};
 
@@ -71,6 +71,23 @@ impl Follower {
         self.store.set_leader_epoch(0, EPOCH);
         self.store.lead(0, LeaderTerms::default(), Offset::new(i64::MAX));
         self.store.partition_mut(0).settings.copy = mode;
+    }
+
+    /// Leads a switched partition whose metadata has a reset of this epoch and offset.
+    fn lead_later(&mut self, epoch: i32, offset: i64) {
+        let reset = CopyEnd { leader_epoch: LeaderEpoch::new(epoch), offset: Offset::new(offset) };
+        self.store.set_session(Instant::new(u64::MAX));
+        self.store.set_leader_epoch(0, LeaderEpoch::new(9));
+        self.store.lead(0, LeaderTerms::default(), Offset::new(i64::MAX));
+        self.store.partition_mut(0).settings.copy = CopyMode::Switched(reset);
+    }
+
+    fn renew_reset(&mut self) -> i64 {
+        for _ in 0..3 {
+            self.store.renew_reset(0, self.now);
+            self.settle();
+        }
+        self.store.partition(0).last_stable().offset.get()
     }
 
     fn settle(&mut self) {
@@ -339,4 +356,65 @@ fn only_a_draining_partition_takes_the_markers_and_retries_of_this_cluster() {
     assert!(matches!(leader.produce(1, 9), Outcome::Answered(Ok(_))));
     let outcomes = [leader.produce(2, 9), leader.commit(100), leader.commit(100)];
     assert_eq!(outcomes, [refused, Outcome::Pending, refused]);
+}
+
+#[test]
+fn a_lost_reset_is_appended_again_once_and_before_any_batch_of_a_client() {
+    // The log ends before the reset, or has more records than the leader that has switched.
+    for (epoch, offset) in [(3, 2), (3, 7), (4, 0)] {
+        let mut leader = Follower::copying(1);
+        leader.copy(&[foreign(0, 1, 9), foreign(1, 100, 9)].concat()).unwrap();
+        leader.settle();
+        leader.lead_later(epoch, offset);
+        let retry = Outcome::Answered(Err(AppendError::AwaitsEarlierBatch));
+        assert_eq!(leader.produce(100, 9), retry);
+        assert_eq!([leader.produce(1, 9), leader.produce(100, 9)], [Outcome::Pending; 2]);
+        assert_eq!((leader.renew_reset(), leader.offsets()), (5, vec![0, 1, 2, 3, 4, 5]));
+    }
+}
+
+#[test]
+fn a_lost_reset_is_appended_again_whenever_the_power_fails() {
+    for (seed, open) in (0..12).map(|seed| (seed, if seed % 2 == 0 { 300 } else { 2 })) {
+        let mut leader = Follower::copying(seed);
+        leader.copy(&Vec::from_iter((0..=open).flat_map(|it| foreign(it, 99 + it, 9)))).unwrap();
+        leader.settle();
+        leader.lead_later(3, 1000);
+        leader.store.renew_reset(0, leader.now);
+        leader.crash_soon();
+        leader.lead_later(3, 1000);
+        assert_eq!(leader.renew_reset(), 2 * open + 2);
+        assert!(leader.store.partition(0).producers.is_empty());
+    }
+}
+
+#[test]
+fn a_log_that_has_its_reset_gets_no_other_and_finds_it_by_the_metadata() {
+    let mut leader = Follower::copying(1);
+    leader.copy(&foreign(0, 1, 9)).unwrap();
+    assert_eq!(leader.switch(), 2);
+    // A log that began in the bucket knows no reset.
+    leader.store.partition_mut(0).producers = Default::default();
+    leader.lead_later(3, 1);
+    assert_eq!(leader.renew_reset(), 2);
+    let has_reset = |it: &Follower, offset| it.store.partition(0).has_reset_at(Offset::new(offset));
+    assert_eq!([0, 1].map(|it| has_reset(&leader, it)), [false, true]);
+    leader.lead_later(4, 1);
+    assert!(!has_reset(&leader, 1));
+}
+
+#[test]
+fn a_lost_reset_waits_for_the_markers_of_uploaded_transactions() {
+    let mut leader = Follower::copying(1);
+    leader.copy(&[foreign(0, 100, 9), foreign(1, 101, 9)].concat()).unwrap();
+    leader.settle();
+    leader.lead_later(3, 9);
+    let partition = leader.store.partition_mut(0);
+    partition.settings.tiering = TierMode::Uploading;
+    partition.tier.extent.uploaded_end = Offset::new(1);
+    assert_eq!(leader.renew_reset(), 0);
+    assert_eq!(leader.commit(100), Outcome::Pending);
+    assert_eq!(leader.renew_reset(), 5);
+    let aborted = leader.store.partition(0).log.recently_aborted(Offset::ZERO).iter();
+    assert!(aborted.map(|it| it.first_offset.get()).eq([1]));
 }

@@ -42,6 +42,7 @@ pub(super) fn local_log(view: &ShardView, store: &Store, id: TopicPartition) -> 
         end: partition.end().offset,
         high_watermark: partition.high_watermark().offset,
         durable_end: partition.durable_end().offset,
+        last_epoch: partition.epochs.epoch_at(partition.end().offset.plus(-1)),
         open_transactions: partition.producers.open_transaction_count(),
         is_busy: is_moving || !store.leads(slot) || store.has_queued_copies(slot),
         obstacle,
