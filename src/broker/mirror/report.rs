@@ -21,6 +21,9 @@ pub struct MirrorReport {
     /// The time since the start of the last round that found all topics, settings and ACLs in place.
     /// Only one shard of the cluster has it.
     pub topics_age: Option<Duration>,
+    /// The digest of the source's ACLs that the last round has followed. While the source has just
+    /// these, no copy is left to revoke.
+    pub followed_acls: Option<u64>,
     /// Set if the source has a `_schemas` of which this cluster has no copy.
     pub leaves_schemas: bool,
     /// Topics, settings and groups that are left out on purpose, each as a sentence with the reason.

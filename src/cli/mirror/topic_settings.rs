@@ -10,7 +10,9 @@ use super::readiness::CopySurvey;
 use super::source::MirrorSides;
 use crate::client::{Answer, ClientError, Cluster, acls, groups};
 use crate::insight::mirrors::MirrorStatus;
-use crate::mirror::catalog::{CopiedSettings, SourceSetting, may_be_mirrored_acl, mirrored_acls};
+use crate::mirror::catalog::{
+    CopiedSettings, SourceSetting, acls_digest, may_be_mirrored_acl, mirrored_acls,
+};
 use crate::protocol::Array;
 use crate::protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
@@ -82,9 +84,11 @@ fn uncopied(
         let (there, here, listed) =
             (acls::list(source)?, acls::list(target)?, groups::list(source)?);
         let groups = Vec::from_iter(listed.iter().map(|it| it.id.as_str()));
+        // No client can tell a local ACL from a revoked copy. The brokers have deleted the latter.
+        let may_be_revoked = status.followed_acls != Some(acls_digest(&there));
         let wanted = mirrored_acls(&Vec::from_iter(there), &status.settings, &topics, &groups);
         let wanted = BTreeSet::from_iter(wanted);
-        let further = here.difference(&wanted);
+        let further = here.difference(&wanted).filter(|_| may_be_revoked);
         let further = further.filter(|it| may_be_mirrored_acl(it, &status.settings, &following));
         stale.extend(wanted.difference(&here).chain(further).map(|it| it.name.clone()));
     }

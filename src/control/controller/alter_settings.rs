@@ -100,7 +100,8 @@ pub(super) fn decide(
             fits.then_some(()).ok_or(AlterSettingsError::TooLarge)
         }));
     }
-    let records = if validate_only { Vec::new() } else { batch.records };
+    let mut records = if validate_only { Vec::new() } else { batch.records };
+    records.splice(..0, mirroring::note_moved_topics(image, &records));
     Decision { records, answer: Answer::Altered(results) }
 }
 

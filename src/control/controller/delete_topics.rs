@@ -1,6 +1,6 @@
 //! Deletes topics.
 
-use super::{Allowance, Answer, Decision, Exhausted, Policy, schemas_topic};
+use super::{Allowance, Answer, Decision, Exhausted, Policy, mirroring, schemas_topic};
 use crate::metadata::{Image, MetadataRecord, tally};
 use crate::types::Uuid;
 
@@ -75,8 +75,9 @@ pub(super) fn decide(
     }
     if !records.is_empty() {
         let is_deleted = |id| records.contains(&MetadataRecord::TopicRemoval { id });
+        let moved = mirroring::note_moved_topics(image, &records);
         // They come first, since the records after the last deletion get a journal entry of their own.
-        records = [image.log_cut_removals(is_deleted), records].concat();
+        records = [image.log_cut_removals(is_deleted), moved, records].concat();
     }
     Decision { records, answer: Answer::Deleted(results) }
 }

@@ -46,6 +46,7 @@ pub struct MirrorFigures {
     pub offsets_age_millis: Option<u64>,
     pub has_copied_offsets: bool,
     pub topics_age_millis: Option<u64>,
+    pub followed_acls: Option<u64>,
     pub leaves_schemas: bool,
     pub skipped: BTreeSet<String>,
     pub problems: BTreeSet<String>,
@@ -150,6 +151,7 @@ impl MirrorFigures {
         self.offsets_age_millis = self.offsets_age_millis.max(report.offsets_age.map(millis));
         self.has_copied_offsets |= report.has_copied_offsets;
         self.topics_age_millis = self.topics_age_millis.max(report.topics_age.map(millis));
+        self.followed_acls = self.followed_acls.or(report.followed_acls);
         self.leaves_schemas |= report.leaves_schemas;
         self.skipped.extend(report.skipped.iter().cloned());
         self.problems.extend(report.problems.iter().cloned());

@@ -5,6 +5,8 @@ use millstream_testing::node::Node;
 use millstream_testing::requests::{metadata, setting};
 use millstream_testing::waiting::eventually;
 
+use super::commands::{expect, start};
+use super::copying::trim;
 use super::{await_text, create_mirror, run};
 
 const TOPIC: i8 = 2;
@@ -156,4 +158,95 @@ fn a_revocation_opens_no_resource() {
         run(&source, &format!("acls delete --principal {user} --yes"));
     }
     await_users(&target, &["barred", "barred", "last"]);
+}
+
+/// A source with these topics, and a target. Both enforce ACLs.
+fn guarded_pair(topics: &[&str]) -> (Node, Node) {
+    let settings = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+                    super.users=User:ANONYMOUS";
+    let (source, target) = (start(settings), start(settings));
+    for topic in topics {
+        source.produce(&[topic], b"1\n");
+    }
+    (source, target)
+}
+
+fn create_acl(node: &Node, user: &str, rule: &str) {
+    run(node, &format!("acls create --principal {user} --operation read {rule}"));
+}
+
+#[test]
+fn a_moved_application_keeps_its_acls_when_its_topic_no_longer_shows_the_switch() {
+    for line in [
+        "configs delete --topic moved mirror.name",
+        "topics delete moved --yes",
+        "configs set --all-brokers mirror.m.topics=t",
+    ] {
+        let (source, target) = guarded_pair(&["t", "moved"]);
+        create_acl(&source, "app", "--topic moved --group app");
+        create_acl(&source, "last", "--topic t");
+        create_mirror(&source, &target, "mirror.acls=true\n");
+        await_users(&target, &["app", "app", "last"]);
+        run(&target, "mirror failover m --topics moved --execute");
+        run(&source, "topics delete moved --yes");
+        run(&target, line);
+        for user in ["app", "last"] {
+            run(&source, &format!("acls delete --principal {user} --yes"));
+        }
+        await_users(&target, &["app", "app"]);
+    }
+}
+
+#[test]
+fn the_acls_of_groups_follow_again_once_the_moved_topic_is_a_copy_again() {
+    let (source, target) = guarded_pair(&["t", "moved"]);
+    create_acl(&source, "app", "--group app");
+    create_mirror(&source, &target, "mirror.acls=true\n");
+    await_users(&target, &["app"]);
+    run(&target, "mirror failover m --topics moved --execute");
+    run(&target, "topics delete moved --yes");
+    run(&source, "acls delete --principal app --yes");
+    await_users(&target, &[]);
+
+    run(&source, "topics delete moved --yes");
+    run(&target, "topics delete moved --yes");
+    create_acl(&source, "later", "--group later");
+    await_users(&target, &["later"]);
+    run(&source, "acls delete --principal later --yes");
+    await_users(&target, &[]);
+}
+
+#[test]
+fn a_paused_or_stopped_copy_follows_the_acls_of_its_original_and_any_copy_gets_denials() {
+    const TOPICS: [&str; 4] = ["gone", "overtaken", "paused", "recreated"];
+    let (source, mut target) = guarded_pair(&TOPICS);
+    create_mirror(&source, &target, "mirror.acls=true\n");
+    TOPICS.iter().for_each(|it| _ = await_text(&target, &format!("consume {it}"), "1\n"));
+    run(&target, "mirror pause m --topics paused");
+    target.stop();
+    source.produce(&["overtaken"], b"2\n");
+    trim(&source, "overtaken", 2);
+    run(&source, "topics delete gone --yes");
+    run(&source, "topics delete recreated --yes");
+    source.produce(&["recreated"], b"other\n");
+    target.restart();
+    await_text(&target, "mirror status m", "overtaken-0 stopped");
+    for topic in TOPICS {
+        create_acl(&source, &format!("reads-{topic}"), &format!("--topic {topic}"));
+    }
+    create_acl(&source, "barred", "--topic * --deny");
+    await_users(&target, &[&["barred"; 4][..], &["reads-overtaken", "reads-paused"]].concat());
+}
+
+#[test]
+fn a_switch_waits_for_a_revocation_but_not_for_a_local_acl() {
+    let (source, target) = guarded_pair(&["a", "b"]);
+    create_acl(&source, "copied", "--topic b");
+    create_acl(&target, "local", "--topic a");
+    create_mirror(&source, &target, "mirror.acls=true\nmirror.topics.interval.ms=3600000\n");
+    await_users(&target, &["copied", "local"]);
+    let promote = "mirror promote m --quiet-for 0 --execute --topics";
+    expect(&target, &format!("{promote} a --wait 30s"), 0, "promoted 1 topic");
+    run(&source, "acls delete --principal copied --yes");
+    await_text(&target, &format!("{promote} b --wait 1s"), "ACLs are not copied yet: b");
 }

@@ -45,3 +45,28 @@ fn a_copy_with_its_schemas_is_decoded() {
     await_text(&target, "consume t --decode", r#"{"cents":2}"#);
     assert!(!run(&target, "mirror status m").contains(LEFT_BEHIND));
 }
+
+#[test]
+fn a_copy_is_decoded_after_a_reverse_that_leaves_the_registry_where_it_was() {
+    let ((east, _), (west, _)) = (with_schema("cents"), Registry::start(&[]));
+    east.produce(&["t"], RECORD);
+    create_mirror(&east, &west, "");
+    run(&west, "mirror reverse m --topics t --execute");
+    await_text(&east, "consume t --decode", r#"{"cents":2}"#);
+    assert!(!run(&east, "mirror status m").contains(LEFT_BEHIND));
+    drop(west);
+    run(&east, "mirror failover m --execute");
+    run(&east, "mirror delete m");
+    expect(&east, "consume t --decode", 0, r#"{"cents":2}"#);
+}
+
+#[test]
+fn a_copy_is_decoded_if_another_mirror_copies_the_schemas_of_its_source() {
+    let ((source, _), (target, _)) = (with_schema("cents"), Registry::start(&[]));
+    source.produce(&["t"], RECORD);
+    for (name, topic) in [("registry", "_schemas"), ("m", "t")] {
+        let address = source.bootstrap();
+        run(&target, &format!("mirror create {name} --source {address} --topics {topic}"));
+    }
+    await_text(&target, "consume t --decode", r#"{"cents":2}"#);
+}

@@ -2,6 +2,7 @@
 //! this cluster's own resources, so it becomes a literal ACL for each mirrored name.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use crate::acl::{Acl, AclEffect, AclPattern, AclResource, WILDCARD};
 use crate::config::MirrorSettings;
@@ -16,10 +17,13 @@ pub(super) struct SourceAcls {
     prefix_lengths: BTreeSet<usize>,
     /// Set if the source has listed its ACLs. Only that proves a revocation.
     pub(super) is_listed: bool,
+    /// See [`acls_digest`].
+    pub(super) digest: u64,
 }
 
 impl SourceAcls {
     pub(super) fn insert(&mut self, acl: Acl) {
+        self.digest = self.digest.wrapping_add(acls_digest([&acl]));
         let prefix = match acl.pattern {
             AclPattern::Prefixed => acl.name.clone(),
             AclPattern::Literal if acl.name == WILDCARD => String::new(),
@@ -66,6 +70,21 @@ impl SourceAcls {
         let prefixed = lengths.filter_map(move |it| self.prefixed.get(name.get(..*it)?));
         prefixed.chain(self.literal.get(name)).flatten().filter(move |it| it.resource == resource)
     }
+}
+
+/// Identifies a source's ACLs of topics and groups, in any order. Two releases may disagree, which
+/// only makes a switch wait for a round.
+pub fn acls_digest<'a>(acls: impl IntoIterator<Item = &'a Acl>) -> u64 {
+    let copied = acls
+        .into_iter()
+        .filter(|it| matches!(it.resource, AclResource::Topic | AclResource::Group));
+    copied.fold(0, |sum, acl| {
+        let mut hasher = DefaultHasher::new();
+        let codes =
+            [acl.resource.code(), acl.pattern.code(), acl.operation.code(), acl.effect.code()];
+        (codes, &acl.name, &acl.principal, &acl.host).hash(&mut hasher);
+        sum.wrapping_add(hasher.finish())
+    })
 }
 
 /// The ACLs that a mirror creates, denials first. `topics` are the mirrored ones, and `groups` are

@@ -5,6 +5,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::acl::{Acl, AclEffect, AclResource};
+use crate::config::TopicMirror;
 use crate::controller::MirrorChange;
 use crate::metadata::{SCHEMAS_TOPIC, Topic};
 use crate::mirror::rounds::{SyncFacts, SyncOutput, SyncRound};
@@ -89,9 +90,14 @@ pub(super) fn is_in_place(
 ) -> bool {
     // The controller keeps the registry's topic compacted.
     let is_fixed = |own: &str| own == "compact" && *topic.name == *SCHEMAS_TOPIC;
+    let is_removal =
+        |name: &str, value: &str| name == TopicMirror::SCHEMAS_TOPIC && value.is_empty();
     topic.partitions.len() >= partitions as usize
         && settings.iter().all(|(name, value)| {
-            topic.settings.get(name).is_some_and(|own| own == value || is_fixed(own))
+            topic
+                .settings
+                .get(name)
+                .map_or(is_removal(name, value), |own| own == value || is_fixed(own))
         })
 }
 

@@ -7,26 +7,29 @@ mod acls;
 mod changes;
 mod descriptions;
 mod revocation;
+mod schemas;
 mod settings;
 #[cfg(test)]
 mod tests;
 
 use core::mem::take;
 use core::time::Duration;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::acls::SourceAcls;
-pub use self::acls::{may_be_mirrored_acl, mirrored_acls};
+pub use self::acls::{acls_digest, may_be_mirrored_acl, mirrored_acls};
 use self::changes::{ChangeSequence, is_in_place};
 pub use self::descriptions::as_version_1;
 use self::descriptions::{SET_ON_TOPIC, acls_call, settings_call, source_acls};
 use self::revocation::AclRevocation;
+use self::schemas::SourceSchemas;
 pub use self::settings::{CopiedSettings, SourceSetting};
 use super::MirrorReport;
 use super::rounds::source::{ListedSourceTopic, error_name, metadata_call};
 use super::rounds::{RoundAge, RoundProgress, RoundWork, SyncAnswer, SyncFacts, SyncRound};
-use crate::acl::AclResource;
-use crate::config::{MirrorSettings, MirrorState, can_be_mirrored};
+use crate::acl::{AclEffect, AclResource};
+use crate::config::{MirrorSettings, MirrorState, StopCause, TopicMirror, can_be_mirrored};
 use crate::controller::MirrorChange;
 use crate::metadata::{IN_SYNC_MIN_SETTING, Image, SCHEMAS_TOPIC, validate_topic_name};
 use crate::protocol::messages::describe_acls::DescribeAclsResponse;
@@ -62,6 +65,7 @@ pub fn is_copyable_topic(name: &str) -> bool {
 #[derive(Debug)]
 pub enum CatalogWait {
     Topics,
+    Schemas,
     Settings(BTreeMap<String, TopicErrand>),
     TopicsAgain,
     Acls,
@@ -86,6 +90,8 @@ struct CatalogPass {
     broker: Address,
     is_before_kafka_2: bool,
     reads_only_needed: bool,
+    /// Set while the settings of the source's `_schemas` are read. The topics wait for that.
+    awaits_schemas: bool,
     /// Set once all settings are read.
     is_described: bool,
     undescribed: BTreeMap<String, ListedSourceTopic>,
@@ -117,8 +123,9 @@ pub struct CatalogCopier {
     /// The notes of the last round that read all settings.
     setting_notes: BTreeMap<String, (String, usize)>,
     all_settings_due: Instant,
-    /// As of the last list of the source's topics.
-    leaves_schemas: bool,
+    schemas: SourceSchemas,
+    /// The [`acls_digest`] of the source's ACLs, once their revocations are done.
+    followed_acls: Option<u64>,
 }
 
 impl RoundWork for CatalogCopier {
@@ -163,8 +170,18 @@ impl RoundWork for CatalogCopier {
             CatalogWait::Topics => {
                 self.pass.topics_listed(round, result);
                 if !self.pass.is_described {
-                    let schemas = self.pass.undescribed.get(SCHEMAS_TOPIC);
-                    self.leaves_schemas = schemas.is_some_and(|it| !has_schemas(facts, it.id));
+                    let original = self.pass.undescribed.get(SCHEMAS_TOPIC).map(|it| it.id);
+                    self.pass.awaits_schemas = !self.schemas.listed(facts, original);
+                }
+                if self.pass.awaits_schemas {
+                    let call = settings_call([SCHEMAS_TOPIC].into_iter(), false, false);
+                    round.call(&self.pass.broker, call, CatalogWait::Schemas);
+                }
+            }
+            CatalogWait::Schemas => {
+                self.pass.awaits_schemas = false;
+                if let Some(response) = round.decoded(result) {
+                    self.schemas.described(facts, &response);
                 }
             }
             CatalogWait::Settings(asked) => {
@@ -175,6 +192,8 @@ impl RoundWork for CatalogCopier {
             CatalogWait::Acls => {
                 let result = upgrade(ApiKey::DescribeAcls, result, &mut upgraded);
                 self.pass.acls_described(facts, round, result);
+                let digest = self.pass.acls.as_ref().map(|it| it.digest);
+                self.followed_acls.take_if(|it| Some(*it) != digest);
             }
             CatalogWait::Groups => {
                 for group in round.listed_groups(result) {
@@ -186,6 +205,9 @@ impl RoundWork for CatalogCopier {
 
     fn advance(&mut self, facts: &SyncFacts<'_>, round: &mut CatalogRound) -> RoundProgress {
         let pass = &mut self.pass;
+        if pass.awaits_schemas {
+            return RoundProgress::Waits;
+        }
         if !pass.undescribed.is_empty() {
             pass.describe_some(facts, round);
         } else if round.in_flight() == 0 && !pass.is_described {
@@ -194,6 +216,8 @@ impl RoundWork for CatalogCopier {
         } else if round.in_flight() == 0 {
             let progress = pass.request_some(facts, round);
             if progress == RoundProgress::Ended {
+                let followed = pass.acls.as_ref().filter(|_| pass.revocation.is_done);
+                self.followed_acls = followed.map(|it| it.digest);
                 self.doubts = take(pass).doubts;
             }
             return progress;
@@ -202,7 +226,8 @@ impl RoundWork for CatalogCopier {
     }
 
     fn report(&self, age: RoundAge, report: &mut MirrorReport) {
-        report.leaves_schemas |= self.leaves_schemas;
+        report.leaves_schemas |= self.schemas == SourceSchemas::Left;
+        report.followed_acls = self.followed_acls.filter(|_| age.is_complete);
         report.topics_age = age.is_complete.then_some(age.age);
     }
 }
@@ -213,19 +238,25 @@ fn upgrade<'a>(api: ApiKey, result: CallResult<'a>, buffer: &'a mut Vec<u8>) -> 
     Ok(CallResponse { version: 1, body: buffer })
 }
 
-/// Whether `_schemas` here is a copy of the source's, which has the id `original`, or is about to be.
-fn has_schemas(facts: &SyncFacts<'_>, original: Uuid) -> bool {
-    let mirror = facts.mirror;
-    match facts.topics.named(SCHEMAS_TOPIC) {
-        Some((_, Some(copy))) => {
-            copy.name == mirror.name || original != Uuid::ZERO && copy.source_topic == original
-        }
-        // After a reverse of other topics, the source's is the copy of this one.
-        Some((_, None)) => {
-            mirror.state == MirrorState::Switched && mirror.takes_topic(SCHEMAS_TOPIC)
-        }
-        None => mirror.state == MirrorState::Copying && mirror.takes_topic(SCHEMAS_TOPIC),
-    }
+fn is_following(copy: &TopicMirror) -> bool {
+    matches!(copy.state, MirrorState::Copying | MirrorState::Paused)
+}
+
+/// Whether the source's topic is the one that was copied, so that its grants apply to the copy. That
+/// holds for a paused or stopped copy too, which a failover may need.
+fn is_original(facts: &SyncFacts<'_>, name: &str, source: ListedSourceTopic) -> bool {
+    use StopCause::{Diverged, Missing, OtherCluster, Recreated, Truncated};
+    facts.copy_named(name).is_some_and(|(topic, copy)| {
+        let mut causes = copy.stopped.values().map(|it| it.cause);
+        let may_be_recreated = copy.source_topic == Uuid::ZERO
+            && causes
+                .any(|it| matches!(it, Diverged | Missing | OtherCluster | Recreated | Truncated));
+        is_following(copy)
+            && !copy.wants_recopy
+            && !may_be_recreated
+            && source.error_code == 0
+            && source.continues(copy.source_topic, topic.partitions.len())
+    })
 }
 
 /// Decides whether a topic of the source is created, followed or left alone.
@@ -346,11 +377,11 @@ impl CatalogCopier {
         self.pass.add_notes(&name, &copied.notes);
         let TopicErrand { source, action } = errand;
         let partitions = i32::try_from(source.partitions).unwrap_or(i32::MAX);
+        let mut settings = Cow::Borrowed(&copied.values);
+        if let Some(id) = self.schemas.mark(facts, &name) {
+            settings.to_mut().insert(TopicMirror::SCHEMAS_TOPIC.to_owned(), id);
+        }
         if let TopicAction::Update { topic, .. } = action {
-            if facts.mirror.copies_acls {
-                self.pass.resources.insert((AclResource::Topic, name.clone()));
-                self.pass.revocation.followed_topics.insert(name.clone());
-            }
             let Some(copy) = facts.image.topic(topic) else { return };
             let (here, there) =
                 (copy.partitions.first().map_or(0, |it| it.replicas.len()), source.replicas);
@@ -359,14 +390,14 @@ impl CatalogCopier {
                     format!("the replication factor is {here} here, and {there} at the source");
                 self.pass.add_notes(&name, &[note]);
             }
-            if is_in_place(copy, partitions, &copied.values) {
+            if is_in_place(copy, partitions, &settings) {
                 return;
             }
         }
         if self.pass.changes.len() >= CHANGES_MAX {
             return round.fail_silently();
         }
-        let mut settings = copied.values.clone();
+        let mut settings = settings.into_owned();
         if let (TopicAction::Create { .. }, Some(count)) = (action, copied.in_sync_min) {
             settings.insert(IN_SYNC_MIN_SETTING.to_owned(), count.to_string());
         }
@@ -424,6 +455,9 @@ impl CatalogPass {
                 return;
             }
             let Some((name, source)) = self.undescribed.pop_first() else { return };
+            if facts.mirror.copies_acls && is_original(facts, &name, source) {
+                self.revocation.followed_topics.insert(name.clone());
+            }
             if let Some(action) = action_for(facts, round, &name, source) {
                 asked.insert(name, TopicErrand { source, action });
             }
@@ -494,6 +528,10 @@ impl CatalogPass {
         };
         match acls {
             Ok(acls) => {
+                let names = facts.image.topics().map(|it| &*it.name);
+                let copies =
+                    names.filter(|it| facts.copy_named(it).is_some_and(|it| is_following(it.1)));
+                self.resources.extend(copies.map(|it| (AclResource::Topic, it.to_owned())));
                 acls.named_groups().for_each(|it| self.add_group(facts, round, it));
                 if acls.has_group_patterns() {
                     round.list_groups(facts, |_| CatalogWait::Groups);
@@ -524,7 +562,12 @@ impl CatalogPass {
             let change = change.flatten().map(|(_, change)| change);
             let change = change
                 .filter(|it| self.acls.is_some() || matches!(it, MirrorChange::Update { .. }));
-            let acls = self.acls.as_ref().map(|it| it.of(resource, &name)).unwrap_or_default();
+            let mut acls = self.acls.as_ref().map(|it| it.of(resource, &name)).unwrap_or_default();
+            // A grant for another topic of this name must not open the copy.
+            let takes_grants = resource != AclResource::Topic
+                || change.is_some()
+                || self.revocation.followed_topics.contains(&name);
+            acls.retain(|it| takes_grants || it.effect == AclEffect::Deny);
             work += 1 + acls.len();
             let mut sequence = ChangeSequence::new(facts, (resource, name), change, acls);
             if sequence.advance(facts, round) {

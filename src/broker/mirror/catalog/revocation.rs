@@ -18,9 +18,11 @@ const ACLS_PER_CHANGE: usize = 1024;
 
 #[derive(Debug, Default)]
 pub(super) struct AclRevocation {
-    /// The topics that this round has found unchanged at the source. The others keep their denials:
+    /// The topics whose originals this round has found at the source. The others keep their denials:
     /// those of a deleted topic are often cleaned up, while a wildcard still grants.
     pub(super) followed_topics: BTreeSet<String>,
+    /// Set once no copy is left that may be revoked.
+    pub(super) is_done: bool,
     /// The ACLs that the controller was asked to delete, and the end of the wait for that.
     requested: Option<(Vec<Acl>, Instant)>,
 }
@@ -43,6 +45,7 @@ impl AclRevocation {
         }
         let acls = self.next_acls(facts, source);
         if acls.is_empty() {
+            self.is_done = true;
             return RoundProgress::Ended;
         }
         let (mirror, expires) =

@@ -252,7 +252,8 @@ fn a_topic_and_its_grants_wait_for_its_denials() {
     let mut it = CatalogFixture::of("u", &[("acls", "true")]);
     assert_eq!(it.requests_in(2), "");
     it.source.is_kafka_0_11 = true;
-    assert_eq!(it.requests_in(20), "1 DENY u");
+    // The source lacks the topic of the copy `t`, which gets its denial all the same.
+    assert_eq!(it.requests_in(20), ["1 DENY t, 1 DENY u"; 3].join(", "));
 }
 
 #[test]

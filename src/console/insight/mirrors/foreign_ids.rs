@@ -37,7 +37,11 @@ impl ForeignSchemaIds {
     /// No broker answers.
     pub fn of(cluster: &mut Cluster, topic: &str) -> Result<Option<Self>, ClientError> {
         let Some(copy) = marks_of(cluster, topic)? else { return Ok(None) };
-        let has_schemas = marks_of(cluster, SCHEMAS_TOPIC)?.is_some_and(|it| it.name == copy.name);
+        let is_shared = copy
+            .schemas_topic
+            .is_some_and(|id| cluster.topic(SCHEMAS_TOPIC, false).is_ok_and(|it| it.id == id));
+        let has_schemas =
+            is_shared || marks_of(cluster, SCHEMAS_TOPIC)?.is_some_and(|it| it.name == copy.name);
         Ok((!has_schemas).then_some(Self(copy)))
     }
 

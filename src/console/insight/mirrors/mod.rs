@@ -36,6 +36,8 @@ pub struct MirrorStatus {
     pub offsets_wait: Option<Duration>,
     /// The time since the start of the last round that found all topics, settings and ACLs in place.
     pub topics_age: Option<Duration>,
+    /// The digest of the source's ACLs that the brokers have followed, with all revocations.
+    pub followed_acls: Option<u64>,
     /// Set if the source has a `_schemas` of which this cluster has no copy.
     pub leaves_schemas: bool,
     pub skipped: Vec<String>,

@@ -70,6 +70,7 @@ impl MirrorStatus {
                 .filter_map(|it| it.topics_age_millis)
                 .min()
                 .map(Duration::from_millis),
+            followed_acls: all().find_map(|it| it.followed_acls),
             leaves_schemas: all().any(|it| it.leaves_schemas),
             skipped: sentences(|it| &it.skipped),
             problems: sentences(|it| &it.problems),

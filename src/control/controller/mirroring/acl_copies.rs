@@ -5,13 +5,16 @@
 //! of version 4, and those of copies have version 8.
 
 use core::hash::Hasher as _;
+use std::collections::BTreeSet;
 
 use twox_hash::XxHash64;
 
+use super::moved_topics::{has_moved, is_copy_of};
+use super::stored_mirror;
 use crate::acl::{Acl, AclResource};
-use crate::config::MirrorState::{Copying, Paused, Switched, Switching};
-use crate::config::{MirrorSettings, TopicMirror};
-use crate::metadata::{Image, Topic};
+use crate::config::MirrorState::{Copying, Paused};
+use crate::config::{MirrorSettings, StoredMirror, TopicMirror};
+use crate::metadata::Image;
 use crate::types::Uuid;
 
 const VERSION_BITS: u64 = 0xf000;
@@ -39,20 +42,23 @@ pub struct FollowingAcls<'a> {
     /// Unset after the first switch. An application that has moved needs its group here, also once
     /// its rights at the source are revoked.
     has_groups: bool,
+    /// The switched topics that no longer show their switch. A deleted one may be created again.
+    moved_topics: BTreeSet<&'a str>,
 }
 
 impl<'a> FollowingAcls<'a> {
     pub fn of(image: &'a Image, mirror: &'a MirrorSettings) -> Self {
-        let has_moved = |topic: &Topic| {
-            matches!(TopicMirror::state_of(&topic.settings), Some(Switching | Switched))
-                && *topic.settings[TopicMirror::NAME] == *mirror.name
-                && mirror.takes_topic(&topic.name)
-        };
+        let listed = stored_mirror(image, &mirror.name).into_iter();
+        let is_back =
+            |it: &str| image.topic_named(it).is_some_and(|it| is_copy_of(it, &mirror.name));
+        let mut moved_topics = BTreeSet::new();
+        moved_topics.extend(listed.flat_map(StoredMirror::moved_topics).filter(|it| !is_back(it)));
         Self {
             image,
             mirror: &mirror.name,
             id_prefix: id_prefix(&mirror.name, &mirror.source.cluster_id),
-            has_groups: !image.topics().any(|it| has_moved(it)),
+            has_groups: moved_topics.is_empty() && !image.topics().any(|it| has_moved(it, mirror)),
+            moved_topics,
         }
     }
 
@@ -60,6 +66,7 @@ impl<'a> FollowingAcls<'a> {
     pub fn has(&self, id: Uuid, acl: &Acl) -> bool {
         match acl.resource {
             _ if id.halves().0 != self.id_prefix => false,
+            AclResource::Topic if self.moved_topics.contains(&*acl.name) => false,
             AclResource::Topic => self.image.topic_named(&acl.name).is_none_or(|topic| {
                 matches!(TopicMirror::state_of(&topic.settings), Some(Copying | Paused))
                     && topic.settings[TopicMirror::NAME] == self.mirror

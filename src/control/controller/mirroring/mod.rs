@@ -3,6 +3,7 @@
 
 mod acl_copies;
 mod changes;
+mod moved_topics;
 mod producer_ids;
 mod transitions;
 
@@ -12,6 +13,7 @@ pub use self::acl_copies::FollowingAcls;
 pub(super) use self::acl_copies::is_copied_acl;
 pub(super) use self::changes::decide;
 pub use self::changes::{MirrorChange, MirrorRefusal};
+pub(super) use self::moved_topics::note_moved_topics;
 pub use self::producer_ids::{SKIPPED_PRODUCER_IDS_END, skips_producer_ids};
 pub use self::transitions::drop_repeated_marks;
 pub(super) use self::transitions::{review, review_new_topic};
