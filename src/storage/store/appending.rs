@@ -3,6 +3,7 @@
 
 use super::append::{AppendClass, AppendRequest};
 use super::lane::{Commit, Lack, Lane, LaneIndex, PendingBatch, Queued, ReserveKind, is_bulk};
+use super::lost_resets::{awaits_uploaded_markers, lacks_reset};
 use super::table::Claim;
 use super::{AppendError, Appended, Batch, Outcome, Owner, Reply, Store, StoreEvent, copies};
 use crate::io::{FreeSpace, MemoryRange};
@@ -135,6 +136,55 @@ impl Store {
         Ok(has_ended.then(|| self.table[slot].end().offset))
     }
 
+    /// Appends a reset that the log lacks. A client's batch does that too, but readers need it sooner.
+    pub fn renew_reset(&mut self, slot: u32, now: Now) {
+        // After a refusal, the next call tries again.
+        _ = self.try_renew_reset(slot, now);
+    }
+
+    fn try_renew_reset(&mut self, slot: u32, now: Now) -> Result<(), AppendError> {
+        while lacks_reset(&self.table[slot])
+            && !self.has_queued_copies(slot)
+            && !awaits_uploaded_markers(&self.table[slot])
+        {
+            let partition = &self.table[slot];
+            let (end, epoch) = (partition.end().offset, partition.leader_epoch);
+            let batches = partition.producers.closing_batches(end, now.timestamp);
+            self.append_at_offsets(slot, &batches, 0, Some(epoch), now)?;
+        }
+        Ok(())
+    }
+
+    /// Checks an append to a partition of a mirror's topic.
+    #[inline(never)]
+    fn admit_to_copy(
+        &mut self,
+        class: &AppendClass,
+        slot: u32,
+        header: &BatchHeader,
+        now: Now,
+    ) -> Result<(), AppendError> {
+        let partition = &mut self.table[slot];
+        if copies::refuses(class, partition, header) {
+            return Err(AppendError::Mirrored);
+        }
+        let is_marker = matches!(class, AppendClass::Marker(_));
+        if class.keeps_offsets()
+            || !lacks_reset(partition)
+            || is_marker && awaits_uploaded_markers(partition)
+        {
+            return Ok(());
+        }
+        let result = self.try_renew_reset(slot, now);
+        let partition = &mut self.table[slot];
+        // The reset voids the verification of a transaction, and the client's retry repeats that.
+        if !lacks_reset(partition) && (is_marker || !header.attributes.is_transactional()) {
+            return Ok(());
+        }
+        partition.producers.refused(header, now);
+        result.and(Err(AppendError::AwaitsEarlierBatch))
+    }
+
     /// The leader epoch of a partition that is led here and has `mode`.
     fn epoch_for(&self, slot: u32, mode: CopyMode) -> Result<LeaderEpoch, AppendError> {
         match &self.table[slot] {
@@ -145,7 +195,7 @@ impl Store {
     }
 
     /// `led_in` is the epoch of a copy's leader, and `None` on a follower.
-    pub(super) fn append_at_offsets(
+    fn append_at_offsets(
         &mut self,
         slot: u32,
         batches: &[u8],
