@@ -129,7 +129,30 @@ enum Command {
 pub fn run() -> ExitCode {
     CompleteEnv::with_factory(CommandLine::command).var(completions::VARIABLE).complete();
     let line = CommandLine::try_parse().unwrap_or_else(|it| usage_error::redacted(it).exit());
-    let result = match line.command {
+    match execute(line.command) {
+        // A closed stdout, as with `| head`, is not a failure.
+        Ok(()) | Err(CliError::OutputClosed) => ExitCode::SUCCESS,
+        Err(CliError::Logged) => ExitCode::FAILURE,
+        Err(CliError::Refuted) => ExitCode::from(REFUTED),
+        Err(error) => {
+            eprintln!("millstream: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Runs the command with these arguments on the calling thread, as the simulator does.
+///
+/// # Errors
+///
+/// Fails if the arguments are invalid, or the command fails.
+pub fn run_words(words: &[String]) -> Result<(), CliError> {
+    let words = ["millstream"].into_iter().chain(words.iter().map(String::as_str));
+    execute(CommandLine::try_parse_from(words).map_err(|error| failure!("{error}"))?.command)
+}
+
+fn execute(command: Command) -> Result<(), CliError> {
+    match command {
         Command::Serve(args) => serve::run(&args).map_err(CliError::from),
         Command::Produce(args) => produce::run(&args),
         Command::Consume(args) => consume::run(&args),
@@ -160,16 +183,6 @@ pub fn run() -> ExitCode {
         Command::Completions(args) => completions::run(&args),
         Command::Man(args) => man::run(&args, CommandLine::command()),
         Command::Inspect(args) => inspect::run(&args),
-    };
-    match result {
-        // A closed stdout, as with `| head`, is not a failure.
-        Ok(()) | Err(CliError::OutputClosed) => ExitCode::SUCCESS,
-        Err(CliError::Logged) => ExitCode::FAILURE,
-        Err(CliError::Refuted) => ExitCode::from(REFUTED),
-        Err(error) => {
-            eprintln!("millstream: {error}");
-            ExitCode::FAILURE
-        }
     }
 }
 

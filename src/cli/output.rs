@@ -4,9 +4,13 @@ use std::io::{self, IsTerminal as _, Write as _};
 
 use super::CliError;
 use super::json::Json;
+use crate::client::host;
 
 /// Prints to standard output.
 pub(super) fn print(text: impl AsRef<[u8]>) -> Result<(), CliError> {
+    if host::if_simulated(|host| host.print(text.as_ref())).is_some() {
+        return Ok(());
+    }
     let mut out = io::stdout().lock();
     let written = out.write_all(text.as_ref()).and_then(|()| out.flush());
     written.map_err(|error| CliError::output(&error))

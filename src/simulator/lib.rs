@@ -31,8 +31,9 @@ use millstream_wire::{prng, protocol, types};
 
 pub use crate::io::simulated::{DiskCounts, DiskFaults, SimDisk};
 pub use cluster::{
-    CensusRows, ClusterCounts, ClusterFault, ClusterFaultKind, MirrorFault, MirrorFaultKind,
-    Narrator, cluster_faults, mirror_faults, run_cluster, run_mirrored, take_census,
+    CallResult, CensusRows, ClusterCounts, ClusterFault, ClusterFaultKind, CommandCall,
+    CommandExit, CommandProcess, MirrorFault, MirrorFaultKind, Narrator, ProductParts,
+    cluster_faults, mirror_faults, run_cluster, run_mirrored, take_census,
 };
 pub use faults::{Fault, Planned};
 pub use mirrors::MirrorCounts;

@@ -118,6 +118,10 @@ features! {
     CarelessProducers "careless-producers" [25, 25, 25, 0],
     /// Consumers freeze or crawl in the middle of their responses.
     SlowReaders "slow-readers" [25, 0, 0, 0],
+    /// The real `mirror promote` runs while faults hit, and a group's offsets also fall.
+    Promotion "promotion" [0, 0, 0, 60],
+    /// The same with `mirror reverse`.
+    Reversal "reversal" [0, 0, 0, 70],
 }
 
 /// Features that no run of `kinds` has all together, except a run that also has `unless`.
@@ -143,6 +147,9 @@ impl Exclusion {
 }
 
 const NEEDS_WHOLE_LOGS: &str = "the model compares whole logs to find a divergence";
+const ONE_SWITCH: &str = "a topic is switched once";
+const NEEDS_SOURCE: &str = "the command rightly refuses a source that has lost what was copied";
+const NO_STOP_BACK: &str = "the model knows no cause for a stop of the way back";
 
 const EXCLUSIONS: &[Exclusion] = &[
     never(&[TombstoneExpiry], "only compaction removes tombstones").unless(Compaction),
@@ -173,6 +180,18 @@ const EXCLUSIONS: &[Exclusion] = &[
     never(&[SlowReaders, Security], "the model of access knows only its own clients"),
     never(&[HungDisk], "another disk must be healthy").unless(SeveralDisks),
     never(&[HungDisk, MemoryAcks, Transactions], "the power cuts of such a run lose plain records"),
+    never(&[Promotion, UncleanElections], NEEDS_SOURCE),
+    never(&[Promotion, RecreatedSource], NEEDS_SOURCE),
+    never(&[Promotion, WipedSource], NEEDS_SOURCE),
+    never(&[Reversal, UncleanElections], NEEDS_SOURCE),
+    never(&[Reversal, RecreatedSource], NEEDS_SOURCE),
+    never(&[Reversal, WipedSource], NEEDS_SOURCE),
+    never(&[Reversal, Retention], NO_STOP_BACK),
+    never(&[Reversal, TombstoneExpiry], NO_STOP_BACK),
+    never(&[Reversal, Chain], "such a run ends with both of its sites at once"),
+    never(&[Promotion, Failover], ONE_SWITCH),
+    never(&[Reversal, Failover], ONE_SWITCH),
+    never(&[Promotion, Reversal], ONE_SWITCH),
 ];
 
 impl Feature {

@@ -7,6 +7,8 @@ use millstream_base::planted::Bug;
 use millstream_sim::{self as sim, Narrator, Plan, RunKind};
 use serde::{Deserialize, Serialize};
 
+use crate::commands::PRODUCT;
+
 /// Faults planned for a run of one broker.
 const FAULTS: u32 = 20;
 
@@ -81,7 +83,7 @@ impl Case {
             sim::run_cluster(self.plan, faults.collect(), narrator)
         } else if self.plan.kind() == RunKind::Mirrored {
             let faults = self.kept(sim::mirror_faults(self.plan)).map(|(_, fault)| fault);
-            sim::run_mirrored(self.plan, faults.collect(), narrator)
+            sim::run_mirrored(self.plan, faults.collect(), PRODUCT, narrator)
         } else {
             let mut config = sim::config_of(self.plan, FAULTS);
             config.faults = self.kept(config.faults).map(|(_, fault)| fault).collect();

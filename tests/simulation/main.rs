@@ -3,6 +3,7 @@
 mod case;
 mod catchers;
 mod checks;
+mod commands;
 mod planted;
 mod seeds;
 mod shrink;

@@ -10,7 +10,7 @@ use super::plan::{MirrorPlan, naming};
 use super::source::{MirrorSides, at_source};
 use crate::cli::CliError;
 use crate::client::groups::{self, ListedGroup, NamedPartition};
-use crate::client::{ClientError, Cluster};
+use crate::client::{ClientError, Cluster, host};
 use crate::config::MirrorSettings;
 use crate::metadata::OFFSETS_TOPIC;
 use crate::protocol::ErrorCode;
@@ -207,7 +207,7 @@ impl GroupSnapshot {
                 self.awaited.insert(group, within(&wanted, present));
             } else if orders.iter().any(|it| it.is_gt()) {
                 self.ahead.insert(group, wanted);
-                self.ahead_since = Some(Instant::now());
+                self.ahead_since = Some(host::now());
             }
         }
         let uncopied = || naming("group offsets are not copied yet", self.awaited.keys());

@@ -18,7 +18,7 @@ use super::time_limit::WaitLimit;
 use super::topic_settings::SettingsCheck;
 use crate::cli::{CliError, units};
 use crate::client::groups::NamedPartition;
-use crate::client::{ClientError, Cluster, TopicInfo};
+use crate::client::{ClientError, Cluster, TopicInfo, host};
 use crate::config::MirrorState;
 use crate::insight::mirrors::{MirrorStatus, MirroredTopic};
 use crate::types::Uuid;
@@ -97,7 +97,7 @@ impl CopySurvey {
         let originals = logs::topics_by_name(&mut sides.source).map_err(at_source)?;
         // Read before the status, so that a new copy is not taken for a foreign topic.
         let local = logs::topics_by_name(&mut sides.target)?;
-        let (asked, status) = (Instant::now(), mirrored::reread(&mut sides.target, scope)?);
+        let (asked, status) = (host::now(), mirrored::reread(&mut sides.target, scope)?);
         refuse_idle(&status)?;
         let is_copy = |it: &MirroredTopic| is_following(it) && !it.mirror.wants_recopy;
         let recreated = names(&status, |it| {
@@ -231,7 +231,7 @@ pub(super) fn await_ready(
         )?;
         let reason = match survey.obstacle() {
             None if quiet.ends.is_empty() => None,
-            None if quiet.since.elapsed() < quiet_for => {
+            None if host::elapsed(quiet.since) < quiet_for => {
                 let written =
                     naming("; stop the producers of", &quiet.last_written).unwrap_or_default();
                 Some(format!(
@@ -252,7 +252,7 @@ pub(super) fn await_ready(
 
 impl QuietPeriod {
     fn new(ends: PartitionOffsets, last_written: Vec<String>) -> Self {
-        let (since, unended) = (Instant::now(), Vec::new());
+        let (since, unended) = (host::now(), Vec::new());
         Self { ends, since, last_written, unended, groups: None, has_offsets: false }
     }
 

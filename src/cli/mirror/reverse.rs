@@ -14,7 +14,6 @@ use core::ops::Range;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::time::Instant;
 
 use clap::Args;
 
@@ -35,6 +34,7 @@ use crate::cli::failure::conclude;
 use crate::cli::json::Json;
 use crate::cli::{CliError, timestamp};
 use crate::client::groups::NamedPartition;
+use crate::client::host;
 use crate::config::{MirrorState, SecurityProtocol, StoredMirror, TopicMirror};
 use crate::insight::mirrors::{MirrorStatus, MirroredTopic};
 
@@ -462,14 +462,14 @@ impl Reversal<'_> {
         }
         mirrored::await_state(source, scope, &draining, MirrorState::Draining, limit)?;
         // A batch that still waits for its replicas may open a transaction, so the ends must rest too.
-        let mut quiet = (PartitionOffsets::new(), Instant::now());
+        let mut quiet = (PartitionOffsets::new(), host::now());
         limit.wait(|| {
             let (ends, unstable) =
                 logs::ends_and_unstable(source, &partitions).map_err(at_source)?;
             if ends != quiet.0 {
-                quiet = (ends, Instant::now());
+                quiet = (ends, host::now());
             }
-            let is_moving = !partitions.is_empty() && quiet.1.elapsed() < QUIET_FOR;
+            let is_moving = !partitions.is_empty() && host::elapsed(quiet.1) < QUIET_FOR;
             let open =
                 naming("the source has an open transaction in", unstable.iter().map(logs::label));
             Ok(open.or_else(|| is_moving.then(|| "the source's ends still move".to_owned())))

@@ -1,10 +1,10 @@
 //! Waiting for the brokers, within `--wait`.
 
 use core::time::Duration;
-use std::thread;
 use std::time::Instant;
 
 use crate::cli::{CliError, units};
+use crate::client::host;
 use crate::registry::client::printable;
 
 const PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -28,7 +28,7 @@ pub(super) struct WaitLimit {
 
 impl WaitLimit {
     pub(super) fn new(limit: Duration) -> Self {
-        Self { start: Instant::now(), limit }
+        Self { start: host::now(), limit }
     }
 
     /// Repeats `obstacle` until it returns `None`.
@@ -36,18 +36,18 @@ impl WaitLimit {
         self,
         mut obstacle: impl FnMut() -> Result<Option<String>, CliError>,
     ) -> Result<(), CliError> {
-        let began = Instant::now();
+        let began = host::now();
         let mut noticed = began;
         while let Some(reason) = obstacle()? {
             let reason = printable(&reason);
-            if self.start.elapsed() >= self.limit {
+            if host::elapsed(self.start) >= self.limit {
                 bail!("gave up after {} (--wait): {reason}", units::duration(self.limit));
             }
-            if noticed.elapsed() >= NOTICE_INTERVAL {
-                eprintln!("waiting: {reason}");
-                noticed = Instant::now();
+            if host::elapsed(noticed) >= NOTICE_INTERVAL {
+                host::print_notice(&format!("waiting: {reason}"));
+                noticed = host::now();
             }
-            thread::sleep((began.elapsed() / 10).clamp(PAUSE_MIN, PAUSE_MAX));
+            host::sleep((host::elapsed(began) / 10).clamp(PAUSE_MIN, PAUSE_MAX));
         }
         Ok(())
     }

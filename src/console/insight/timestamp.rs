@@ -1,7 +1,6 @@
 //! The wall clock, and timestamps as the commands and the console show them.
 
-use std::time::UNIX_EPOCH;
-
+use crate::client::host;
 use crate::types::Timestamp;
 
 /// Formats a time in UTC with milliseconds, or as `-` for `Timestamp::NONE`.
@@ -10,7 +9,7 @@ pub fn format(timestamp: Timestamp) -> String {
 }
 
 pub fn now() -> Timestamp {
-    let since = UNIX_EPOCH.elapsed().unwrap_or_default();
+    let since = host::since_epoch();
     Timestamp::new(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }
 

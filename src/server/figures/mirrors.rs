@@ -11,7 +11,7 @@ use crate::config::{MirrorStop, StopCause, TopicSettings, mirror_setting};
 use crate::metadata::{Image, Topic, resource_type};
 use crate::mirror::{CopyReport, MirrorReport};
 use crate::observer::Observer;
-use crate::shard::ReportScope;
+use crate::shard::{Report, ReportScope};
 
 const PUBLIC_KEYS: [&str; 10] = [
     "bootstrap.servers",
@@ -105,8 +105,13 @@ impl NodeMirrors {
     /// `None` if a core does not reply.
     pub(crate) fn read(observer: &Observer) -> Option<Self> {
         let reports = observer.report_on(&ReportScope::Mirrors, PATIENCE)?;
-        let shards = || reports.iter().filter_map(|it| it.shard.mirroring.as_ref());
-        let Some(first) = shards().next() else { return Some(Self::default()) };
+        Some(Self::of(reports.iter().map(|it| &it.shard)))
+    }
+
+    /// Joins the reports of all shards, the first one first.
+    pub fn of<'a>(reports: impl Iterator<Item = &'a Report> + Clone) -> Self {
+        let shards = || reports.clone().filter_map(|it| it.mirroring.as_ref());
+        let Some(first) = shards().next() else { return Self::default() };
         let mut mirrors = BTreeMap::new();
         for name in first.settings.mirrors.keys() {
             let settings = public_settings(&first.image, name);
@@ -125,7 +130,7 @@ impl NodeMirrors {
                 mirror.add(report);
             }
         }
-        Some(Self { metadata_offset: first.applied.get(), mirrors })
+        Self { metadata_offset: first.applied.get(), mirrors }
     }
 }
 

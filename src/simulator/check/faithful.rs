@@ -62,6 +62,18 @@ pub(crate) fn check_version(
     })
 }
 
+/// Checks the batches of an old source from the offset on at which its copy has been switched.
+pub(crate) fn check_since(
+    copy: &LogHistory,
+    source: &LogHistory,
+    from: Offset,
+    cleanup: Cleanup,
+) -> Result<(), String> {
+    let comparison =
+        LogComparison { copy: copy.log(), start: copy.start, original: source.log(), cleanup };
+    copy.log().since(from).iter().try_for_each(|it| comparison.check_batch(it, it.follows))
+}
+
 /// Compares the bytes that a replica serves with the batches that its leaders have committed.
 pub(crate) fn check_replica(
     history: &LogHistory,

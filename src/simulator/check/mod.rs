@@ -38,6 +38,7 @@ pub(super) mod pending;
 pub(super) mod preserved;
 pub(super) mod processed;
 pub(super) mod producer_ids;
+pub(super) mod promoted;
 pub(super) mod read_back;
 pub(super) mod read_only;
 pub(super) mod recovery;

@@ -1,7 +1,7 @@
 //! After a switch, a new producer is never taken for the source's producer with the same id, on any
 //! replica and after any restart.
 
-use crate::mirrors::{CommittedLog, LogHistory};
+use crate::mirrors::LogHistory;
 use crate::model::{Cleanup, Identity};
 use crate::partition::Partition;
 use crate::types::Offset;
@@ -24,14 +24,15 @@ pub(crate) fn check_replica(history: &LogHistory, replica: &Partition) -> Result
 
 /// An acknowledged record is committed at its offset, and only there.
 pub(crate) fn check_acknowledged(
-    log: &CommittedLog,
+    history: &LogHistory,
     (offset, record): (i64, Identity),
     cleanup: Cleanup,
 ) -> Result<(), String> {
-    let found = log.records_since(Offset::ZERO).filter(|it| it.identity == Some(record));
+    let found = history.log().records_since(Offset::ZERO).filter(|it| it.identity == Some(record));
     let found: Vec<_> = found.map(|it| it.offset.get()).collect();
     // As in Kafka, a replica that began after the first attempt does not recognize the retry.
-    match found.contains(&offset) && (found.len() == 1 || cleanup == Cleanup::Retention) {
+    let is_forgotten = |at: &i64| cleanup == Cleanup::Retention && *at < history.start.get();
+    match found.contains(&offset) && found.iter().rev().skip(1).all(is_forgotten) {
         true => Ok(()),
         false => Err(format!("{record:?} is acknowledged at {offset}, and committed at {found:?}")),
     }

@@ -95,6 +95,7 @@ impl Chore for Deleter {
                     // a new or deposed leader may still be below it.
                     Some(ErrorCode::OffsetOutOfRange) if view.model.cluster.is_some() => Ok(()),
                     Some(code) if code.is_retriable() => Ok(()),
+                    _ if view.model.site.turns_away(result.error_code) => Ok(()),
                     other => Err(format!("DeleteRecords of {key:?} before {offset} got {other:?}")),
                 }
             }

@@ -242,6 +242,9 @@ impl Producer {
                 .retain(|copy| (copy.key, &copy.identities) != (batch.key, &batch.identities));
             return Ok(());
         }
+        if view.model.site.turns_away(error) {
+            return Ok(());
+        }
         let code = ErrorCode::from_code(error);
         let gone = [ErrorCode::UnknownTopicOrPartition, ErrorCode::UnknownTopicId];
         if view.model.cluster.is_some() {

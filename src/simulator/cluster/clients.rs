@@ -369,10 +369,18 @@ impl ClusterWorld<'_> {
             let sent = self.network.sockets[awaited.socket ^ 1].sent_at / CLUSTER_PACE;
             self.model.access.iter_mut().for_each(|history| history.response_sent = sent);
             self.with_client(index, |client, view| client.received(view, &frame));
+            if std::mem::take(&mut self.model.site.has_turned_away) {
+                return self.retire_client(index);
+            }
         }
         if self.network.sockets[socket].has_ended {
             self.disconnect_client(index);
         }
+    }
+
+    pub(super) fn retire_client(&mut self, index: usize) {
+        self.clients[index].is_retired = true;
+        self.disconnect_client(index);
     }
 
     pub(super) fn disconnect_client(&mut self, index: usize) {

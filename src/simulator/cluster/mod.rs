@@ -42,6 +42,7 @@ use crate::check::stranger::LocalStarts;
 use crate::partitions::Job;
 use crate::plan::{Feature, Plan};
 use crate::prng::Prng;
+use crate::request::FigureOrder;
 use crate::security::{AccessHistory, allows_everyone, mechanism};
 use crate::shard::{Input, LoginCheck};
 use crate::shares::ShareModel;
@@ -51,7 +52,10 @@ use crate::transactions::TransactionModel;
 
 pub use self::census::{CensusRows, take_census};
 pub use self::faults::{ClusterFault, ClusterFaultKind, cluster_faults};
-pub use self::sites::{MirrorFault, MirrorFaultKind, mirror_faults, run_mirrored};
+pub use self::sites::{
+    CallResult, CommandCall, CommandExit, CommandProcess, MirrorFault, MirrorFaultKind,
+    ProductParts, mirror_faults, run_mirrored,
+};
 pub use self::story::{ClusterCounts, Narrator};
 
 /// Event limit that detects livelock. It covers the minutes that a slow consumer gets to finish.
@@ -111,6 +115,8 @@ struct ClusterWorld<'a> {
     /// Set if this world is itself a stranger.
     as_stranger: Option<LocalStarts>,
     clients: Vec<RoutedClient>,
+    /// The queries of commands that wait for the figures of a node.
+    figure_orders: Vec<(ShardPlace, FigureOrder)>,
     model: Model,
     seen: Observations,
     planned: VecDeque<ClusterFault>,
@@ -180,6 +186,7 @@ impl<'a> ClusterWorld<'a> {
             sequence: 0,
             events: BTreeMap::new(),
             clients: Vec::new(),
+            figure_orders: Vec::new(),
             seen: Observations::default(),
             planned: faults.into(),
             fault_due_at: 0,

@@ -56,6 +56,8 @@ pub(super) enum SocketUser {
     Client(usize),
     /// Passes packets on to another cluster.
     Gateway,
+    /// A command of `millstream`, which polls its sockets.
+    Command,
 }
 
 #[derive(Debug)]
@@ -79,7 +81,7 @@ pub(super) struct SimSocket {
     /// retransmission.
     is_sending: bool,
     /// Whether the connection was accepted; `None` once that has been reported to the shard.
-    handshake: Option<bool>,
+    pub(super) handshake: Option<bool>,
     is_established: bool,
     pub(super) received: Vec<u8>,
     pub(super) has_ended: bool,
@@ -337,7 +339,10 @@ impl ClusterWorld<'_> {
         match self.network.sockets[id].user {
             SocketUser::Shard(place, _) => self.arrive(place, ShardArrival::Readable(id)),
             SocketUser::Client(client) => self.client_reads(client, id),
-            SocketUser::Nobody | SocketUser::Backlog | SocketUser::Gateway => {}
+            SocketUser::Nobody
+            | SocketUser::Backlog
+            | SocketUser::Gateway
+            | SocketUser::Command => {}
         }
     }
 

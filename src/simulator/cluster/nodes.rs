@@ -420,6 +420,9 @@ impl ClusterWorld<'_> {
                     self.after(nanos, ClusterEvent::Bucket(event));
                 }
             }
+            Effect::Figures(order) if self.layout.site.is_some() => {
+                self.figure_orders.push((place, *order))
+            }
             Effect::Resolve(host) => {
                 let Some(nanos) = self.names.look_up(place, &host) else { return };
                 self.after(nanos, ClusterEvent::Lookup(place, host));

@@ -18,6 +18,7 @@ use crate::log::{Log, Place};
 use crate::metadata::{Image, Topic};
 use crate::model::{Cleanup, Identity};
 use crate::partition::Partition;
+use crate::protocol::ErrorCode;
 use crate::record::{BatchHeader, Batches, HEADER_BYTES};
 use crate::report::Violation;
 use crate::shard::{Shard, Stage};
@@ -63,6 +64,16 @@ pub(crate) struct SiteModel {
     pub(crate) last_refusal: Option<String>,
     /// The offsets of the audited group: the last sent at the origin, the last read at a target.
     pub(crate) offsets: BTreeMap<TopicPartition, i64>,
+    /// The highest offsets that the audited group has sent to the origin.
+    pub(crate) highest_offsets: BTreeMap<TopicPartition, i64>,
+    /// Set if the audited group is also rewound.
+    pub(crate) rewinds: bool,
+    /// Set once the audited group has been told to stop.
+    pub(crate) keeps_offsets: bool,
+    /// Set at the origin once a reverse has begun.
+    pub(crate) is_closing: bool,
+    /// Set while the world has yet to retire the client that [`Self::turns_away`] has just noticed.
+    pub(crate) has_turned_away: bool,
     /// The partitions that have acknowledged a batch of the site's own producer.
     pub(crate) written: BTreeSet<TopicPartition>,
     /// Set once the copies are final, so that the reader begins its last pass.
@@ -95,6 +106,12 @@ impl SiteModel {
         self.logs.get(&id).unwrap_or(&EMPTY_HISTORY)
     }
 
+    /// Whether `error` tells a client that a reverse has closed its topic. The client then leaves.
+    pub(crate) fn turns_away(&mut self, error: i16) -> bool {
+        self.has_turned_away |= self.is_closing && error == ErrorCode::PolicyViolation.code();
+        self.has_turned_away
+    }
+
     pub(crate) fn acknowledged(
         &mut self,
         id: TopicPartition,
@@ -107,7 +124,7 @@ impl SiteModel {
             leader.unchecked.push((record, cleanup));
             return Ok(());
         }
-        new_producers::check_acknowledged(self.history(id).log(), record, cleanup)
+        new_producers::check_acknowledged(self.history(id), record, cleanup)
     }
 
     /// Call after each turn of each shard.
@@ -171,7 +188,7 @@ impl SiteModel {
                 && departed.get().epoch <= Some(replica.leader_epoch)
             {
                 for (record, cleanup) in departed.remove().unchecked {
-                    new_producers::check_acknowledged(history.log(), record, cleanup)
+                    new_producers::check_acknowledged(history, record, cleanup)
                         .map_err(Violation::of("new_producers"))?;
                 }
             }

@@ -8,7 +8,7 @@ use std::{io, thread};
 
 use super::connection::{ConnectionSetup, plaintext};
 use super::relay::{self, SourceRoute};
-use super::{Answer, ClientError, Connection, Patience, grouped};
+use super::{Answer, ClientError, Connection, Patience, grouped, host};
 use crate::config::MirrorSettings;
 use crate::load::transaction_protocol::ProducerProtocol;
 use crate::protocol::messages::metadata::{
@@ -283,7 +283,7 @@ impl Cluster {
     }
 
     fn silent_brokers(&self) -> Option<&BTreeSet<String>> {
-        self.silent.as_ref().filter(|(at, _)| at.elapsed() < AVOIDED_FOR).map(|(_, all)| all)
+        self.silent.as_ref().filter(|(at, _)| host::elapsed(*at) < AVOIDED_FOR).map(|(_, all)| all)
     }
 
     fn find_silent_brokers(&self) -> BTreeSet<String> {
@@ -395,7 +395,7 @@ impl Cluster {
         let patience = self.patience();
         let mut limit = if self.has_several { LOOKUP_TIMEOUT_FIRST } else { self.timeout };
         loop {
-            self.failed.retain(|_, at| at.elapsed() < AVOIDED_FOR);
+            self.failed.retain(|_, at| host::elapsed(*at) < AVOIDED_FOR);
             let mut addresses: Vec<_> = self.addresses.iter().cloned().enumerate().collect();
             addresses.cold_sort_by_key(|(_, it)| {
                 self.failed.contains_key(it) || self.dropped.contains(it)
@@ -491,7 +491,7 @@ impl Cluster {
             let Ok(mut broker) = self.only_at(address) else { continue };
             broker.set_timeout(LOOKUP_TIMEOUT_FIRST);
             while patience.left().is_some() && matches!(has_applied(&mut broker), Ok(false)) {
-                std::thread::sleep(PAUSE);
+                host::sleep(PAUSE);
             }
         }
     }
@@ -586,10 +586,10 @@ impl Cluster {
 
     fn give_up(&mut self, address: &str) {
         self.connections.remove(address);
-        self.failed.insert(address.to_owned(), Instant::now());
+        self.failed.insert(address.to_owned(), host::now());
         if self.skips_silent_brokers && self.silent_brokers().is_none() {
             let silent = self.find_silent_brokers();
-            self.silent = Some((Instant::now(), silent));
+            self.silent = Some((host::now(), silent));
         }
     }
 

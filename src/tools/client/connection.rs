@@ -4,11 +4,12 @@ use core::time::Duration;
 use std::collections::VecDeque;
 use std::io::{self, Read as _, Write as _};
 use std::mem;
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
+use std::net::{SocketAddr, TcpStream};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
+use super::host::HostSocket;
 use super::login::{FramedLogin, LoginProgress, renewal_after};
 use super::notice::SILENCE_MAX;
 use super::waiting::{WatchedStream, is_silence};
@@ -18,7 +19,7 @@ use crate::protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsRes
 use crate::protocol::{
     ApiKey, ErrorCode, Link, LinkRequest, Message, Request, ResponseHeader, Writer, write_request,
 };
-use crate::security::connector::{ConnectError, Connector};
+use crate::security::connector::{ConnectError, Connector, Secured};
 use crate::types::Instant;
 use crate::types::Timestamp;
 
@@ -134,7 +135,7 @@ pub struct Pending {
 /// An open connection.
 #[derive(Debug)]
 pub struct Connection {
-    stream: TcpStream,
+    stream: HostSocket,
     connector: Arc<Connector>,
     tls: Option<TlsSession>,
     /// Decrypted bytes that are not yet part of a complete frame.
@@ -193,7 +194,7 @@ impl Connection {
     /// Fails if the broker does not respond.
     pub fn in_process(socket: UnixStream, response_timeout: Duration) -> Result<Self, ClientError> {
         // Reads, writes and timeouts are the same system calls for both kinds of socket.
-        let stream = TcpStream::from(OwnedFd::from(socket));
+        let stream = HostSocket::Tcp(TcpStream::from(OwnedFd::from(socket)));
         let setup = ConnectionSetup::new(plaintext(), response_timeout);
         let mut connection = Self { is_admitted: true, ..Self::over(stream, "this node", setup)? };
         connection.ask_versions(API_VERSIONS_FIRST)?;
@@ -221,33 +222,38 @@ impl Connection {
     /// Connects and logs in, without learning the broker's API versions.
     pub(super) fn establish(address: &str, setup: ConnectionSetup) -> Result<Self, ClientError> {
         let timeout = setup.lookup_timeout.min(setup.response_timeout);
-        let stream = connect(address, timeout.clamp(Duration::from_millis(1), CONNECT_TIMEOUT_MAX))
-            .and_then(|stream| stream.set_nodelay(true).map(|()| stream))
+        let timeout = timeout.clamp(Duration::from_millis(1), CONNECT_TIMEOUT_MAX);
+        let stream = HostSocket::connect(address, timeout)
             .map_err(|error| ClientError::Unreachable { address: address.to_owned(), error })?;
         Self::over(stream, address, setup)
     }
 
-    fn over(stream: TcpStream, address: &str, setup: ConnectionSetup) -> Result<Self, ClientError> {
+    fn over(
+        mut stream: HostSocket,
+        address: &str,
+        setup: ConnectionSetup,
+    ) -> Result<Self, ClientError> {
         let ConnectionSetup { connector, brokers, response_timeout, lookup_timeout } = setup;
         // A socket timeout must not be zero, which would mean no timeout.
         let response_timeout = response_timeout.max(Duration::from_millis(1));
         let lookup_timeout = lookup_timeout.clamp(Duration::from_millis(1), response_timeout);
         let unreachable = |error| ClientError::Unreachable { address: address.to_owned(), error };
-        let secured =
-            connector.secure(&stream, host_of(address), lookup_timeout).map_err(|error| {
-                let mismatch = match &error {
-                    ConnectError::Io(error) if !mismatch::is_closure(error) => None,
-                    ConnectError::Io(_) if connector.protocol.has_tls() => {
-                        mismatch::needless_tls(address)
-                    }
-                    ConnectError::Io(_) => mismatch::missing_tls(address),
-                    ConnectError::Refused(_) => None,
-                };
-                mismatch.unwrap_or_else(|| ClientError::unsecured(address, error))
-            })?;
-        let timeout = Some(response_timeout.min(SILENCE_MAX));
-        stream.set_read_timeout(timeout).map_err(unreachable)?;
-        stream.set_write_timeout(timeout).map_err(unreachable)?;
+        let secured = match &stream {
+            HostSocket::Tcp(stream) => connector.secure(stream, host_of(address), lookup_timeout),
+            HostSocket::Simulated { .. } => Ok(Secured { tls: None, session_lifetime: None }),
+        };
+        let secured = secured.map_err(|error| {
+            let mismatch = match &error {
+                ConnectError::Io(error) if !mismatch::is_closure(error) => None,
+                ConnectError::Io(_) if connector.protocol.has_tls() => {
+                    mismatch::needless_tls(address)
+                }
+                ConnectError::Io(_) => mismatch::missing_tls(address),
+                ConnectError::Refused(_) => None,
+            };
+            mismatch.unwrap_or_else(|| ClientError::unsecured(address, error))
+        })?;
+        stream.set_timeout(response_timeout.min(SILENCE_MAX)).map_err(unreachable)?;
         Ok(Self {
             stream,
             tls: secured.tls.map(TlsSession::new),
@@ -281,7 +287,7 @@ impl Connection {
     /// Returns the resolved socket address of the broker. Unlike the host name's other addresses,
     /// this one is known to accept connections.
     pub(super) fn peer(&self) -> io::Result<SocketAddr> {
-        self.stream.peer_addr()
+        self.stream.tcp()?.peer_addr()
     }
 
     /// Sends ApiVersions in `version`. Returns false if the broker does not support that version.
@@ -347,8 +353,9 @@ impl Connection {
         keeps_waiting: impl Fn() -> bool,
     ) -> Result<Answer, ClientError> {
         let pending = self.send(self.version(R::API, i16::MAX)?, request)?;
-        self.stream.set_read_timeout(Some(interval)).map_err(|error| self.ended(error))?;
-        while let Err(error) = self.stream.peek(&mut [0]) {
+        let stream = self.stream.tcp().map_err(|error| self.ended(error))?;
+        stream.set_read_timeout(Some(interval)).map_err(|error| self.ended(error))?;
+        while let Err(error) = stream.peek(&mut [0]) {
             let is_quiet = is_silence(&error) || error.kind() == io::ErrorKind::Interrupted;
             if !is_quiet || !keeps_waiting() {
                 return Err(self.ended(error));
@@ -574,15 +581,4 @@ impl Transport<'_> {
 
 fn renewal_time(lifetime: Option<Duration>) -> Option<std::time::Instant> {
     lifetime.map(|lifetime| std::time::Instant::now() + renewal_after(lifetime))
-}
-
-pub(super) fn connect(address: &str, timeout: Duration) -> io::Result<TcpStream> {
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
-    for target in address.to_socket_addrs()? {
-        match TcpStream::connect_timeout(&target, timeout) {
-            Ok(stream) => return Ok(stream),
-            Err(error) => last = error,
-        }
-    }
-    Err(last)
 }

@@ -6,7 +6,8 @@ use std::io::{self, Read as _};
 use std::net::{Ipv4Addr, TcpStream};
 use std::sync::Arc;
 
-use super::connection::{ConnectionSetup, connect};
+use super::connection::ConnectionSetup;
+use super::host::HostSocket;
 use super::{ClientError, Connection};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
@@ -51,7 +52,8 @@ pub(super) fn lacks_tls(address: &str) -> ClientError {
 
 /// The error for a client without TLS, if the listener has it.
 pub(super) fn missing_tls(address: &str) -> Option<ClientError> {
-    speaks_tls(&connect(address, PROBE_TIMEOUT).ok()?).then(|| lacks_tls(address))
+    let socket = HostSocket::connect(address, PROBE_TIMEOUT).ok()?;
+    speaks_tls(socket.tcp().ok()?).then(|| lacks_tls(address))
 }
 
 /// The error for a client with TLS, if the listener responds without it.

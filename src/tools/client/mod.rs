@@ -17,6 +17,7 @@ pub mod features;
 mod fetcher;
 mod group_description;
 pub mod groups;
+pub mod host;
 pub mod load;
 pub mod log_directories;
 mod login;

@@ -1,11 +1,10 @@
 //! Retry time limits and backoff.
 
 use core::time::Duration;
-use std::thread;
 use std::time::Instant;
 
-use super::ClientError;
 use super::notice::{self, SILENCE_MAX};
+use super::{ClientError, host};
 
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 /// Maximum backoff. It is short because it adds to the failover time.
@@ -23,18 +22,18 @@ pub struct Patience {
 impl Patience {
     /// Creates a budget that runs out after `limit` without a success.
     pub fn new(limit: Duration) -> Self {
-        Self { limit, since: Instant::now(), pause: PAUSE_MIN }
+        Self { limit, since: host::now(), pause: PAUSE_MIN }
     }
 
     /// Records a success, which resets the time limit and the backoff.
     pub fn progressed(&mut self) {
-        self.since = Instant::now();
+        self.since = host::now();
         self.pause = PAUSE_MIN;
     }
 
     /// Returns the remaining time, or `None` once it has run out.
     pub fn left(&self) -> Option<Duration> {
-        self.limit.checked_sub(self.since.elapsed()).filter(|left| !left.is_zero())
+        self.limit.checked_sub(host::elapsed(self.since)).filter(|left| !left.is_zero())
     }
 
     /// Repeats an attempt until it succeeds.
@@ -66,10 +65,10 @@ impl Patience {
             let seconds = self.limit.as_secs();
             return Err(ClientError::TimedOut { seconds, last: Box::new(error) });
         };
-        if self.since.elapsed() >= SILENCE_MAX {
+        if host::elapsed(self.since) >= SILENCE_MAX {
             notice::say(|| format!("{}; trying for {} s", error.cause(), left.as_secs().max(1)));
         }
-        thread::sleep(self.pause.min(left));
+        host::sleep(self.pause.min(left));
         self.pause = PAUSE_MAX.min(self.pause * 2);
         Ok(())
     }

@@ -3,12 +3,11 @@
 
 use core::time::Duration;
 use std::io;
-use std::net::TcpStream;
 use std::sync::Arc;
-use std::time::Instant;
 
 use super::cluster::join;
 use super::connection::ConnectionSetup;
+use super::host::{self, HostSocket};
 use super::notice::{self, SILENCE_MAX};
 use super::{ClientError, Connection};
 use crate::protocol::Array;
@@ -18,7 +17,7 @@ use crate::security::connector::Connector;
 /// A socket wrapper for reads and writes with a time limit. After each second without progress, it
 /// asks another broker whether the peer is still in the cluster.
 pub(super) struct WatchedStream<'a> {
-    pub(super) stream: &'a TcpStream,
+    pub(super) stream: &'a HostSocket,
     pub(super) address: &'a str,
     /// The addresses of all brokers of the cluster.
     pub(super) brokers: &'a [String],
@@ -30,13 +29,13 @@ pub(super) struct WatchedStream<'a> {
 }
 
 impl WatchedStream<'_> {
-    fn wait(&self, mut step: impl FnMut(&TcpStream) -> io::Result<usize>) -> io::Result<usize> {
-        let (address, since) = (self.address, Instant::now());
+    fn wait(&self, mut step: impl FnMut(&HostSocket) -> io::Result<usize>) -> io::Result<usize> {
+        let (address, since) = (self.address, host::now());
         let is_listed = self.brokers.iter().any(|broker| broker == address);
         let mut others = self.brokers.iter().filter(|other| is_listed && *other != address).cycle();
         loop {
             let result = step(self.stream);
-            let left = self.limit.saturating_sub(since.elapsed());
+            let left = self.limit.saturating_sub(host::elapsed(since));
             if left.is_zero() || !result.as_ref().is_err_and(is_silence) {
                 return result;
             }
@@ -63,17 +62,17 @@ impl WatchedStream<'_> {
 
 impl io::Read for WatchedStream<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.wait(|mut stream| stream.read(buffer))
+        self.wait(|stream| stream.read(buffer))
     }
 }
 
 impl io::Write for WatchedStream<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.wait(|mut stream| stream.write(bytes))
+        self.wait(|stream| stream.write(bytes))
     }
 
     fn write_vectored(&mut self, parts: &[io::IoSlice<'_>]) -> io::Result<usize> {
-        self.wait(|mut stream| stream.write_vectored(parts))
+        self.wait(|stream| stream.tcp()?.write_vectored(parts))
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -88,7 +87,7 @@ pub(super) fn is_silence(error: &io::Error) -> bool {
 #[cfg(test)]
 mod tests {
     use std::io::{Read as _, Write as _};
-    use std::net::TcpListener;
+    use std::net::{TcpListener, TcpStream};
     use std::sync::atomic::{AtomicUsize, Ordering};
     use std::thread;
 

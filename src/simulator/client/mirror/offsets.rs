@@ -1,4 +1,4 @@
-//! A group without members, whose offsets rise at the origin and are read at the targets.
+//! A group without members, which commits at the origin, and whose offsets are read at the targets.
 
 use super::{MILLISECOND, any_of, partitions};
 use crate::client::View;
@@ -36,12 +36,18 @@ impl Script for OffsetCommitter {
         }
         // An overtaken copy moves on if the group has consumed the gap, so some have no offsets.
         let all = partitions(view, |_, id| id.partition.get() != 1);
-        if let Some((_, id)) = any_of(all.clone(), view).filter(|_| !view.winding_down) {
+        let moves = !view.winding_down && !view.model.site.keeps_offsets;
+        if let Some((_, id)) = any_of(all.clone(), view).filter(|_| moves) {
             // Some offsets are 0, and some are beyond the source's own end.
             let near_end =
                 view.model.site.history(id).high_watermark.get() + 3 - view.prng.below(12) as i64;
             let sent = view.model.site.offsets.entry(id).or_default();
             *sent = near_end.max(*sent);
+            let highest = view.model.site.highest_offsets.entry(id).or_default();
+            *highest = (*sent).max(*highest);
+            if view.model.site.rewinds && view.prng.percent(30) {
+                *sent -= view.prng.below(*sent as u64 / 2 + 1) as i64;
+            }
         }
         // Each request has all offsets, so that it makes up for lost ones.
         let commits = all.iter().filter_map(|(_, id)| {

@@ -78,7 +78,8 @@ impl Script for SiteWriter {
         let tries_all = !view.winding_down && view.prng.percent(30);
         let wanted = partitions(view, |topic, id| {
             match TopicMirror::read(&topic.settings).map(|it| it.state) {
-                None => &*topic.name == LATE && !view.winding_down,
+                _ if self.is_at_origin => &*topic.name == LATE && !view.winding_down,
+                None => false,
                 Some(MirrorState::Switching | MirrorState::Switched) => {
                     !view.winding_down || !view.model.site.written.contains(&id)
                 }
@@ -110,9 +111,12 @@ impl Script for SiteWriter {
         let result = response.responses.iter().flat_map(|it| it.partition_responses).next();
         let (result, id) = result.zip(self.asked).ok_or("no partition in a response")?;
         let site = &mut view.model.site;
+        let is_refused = result.error_code == ErrorCode::PolicyViolation.code();
         let verdict = match succeeded("Produce", result.error_code) {
-            other if self.is_at_origin => return other.map(drop),
-            _ if result.error_code == ErrorCode::PolicyViolation.code() => {
+            other if self.is_at_origin && !(is_refused && site.is_closing) => {
+                return other.map(drop);
+            }
+            _ if is_refused => {
                 site.counts.refused_writes += 1;
                 Ok(())
             }

@@ -188,7 +188,12 @@ impl TransactionWriter {
 
     /// Maps an error code to an outcome. A fatal error is accepted only with a known cause, such as
     /// a timeout or a rival producer: broker restarts alone must not make a transaction fail.
-    fn outcome_of(&self, view: &View<'_>, api: &str, error: i16) -> Result<StepOutcome, String> {
+    fn outcome_of(
+        &self,
+        view: &mut View<'_>,
+        api: &str,
+        error: i16,
+    ) -> Result<StepOutcome, String> {
         let mut claims = view.model.transactions.ids[self.role.id].claims.iter();
         let has_rival =
             claims.any(|(other, at)| *other != self.client && *at >= self.initialized.0);
@@ -206,6 +211,7 @@ impl TransactionWriter {
                 | ErrorCode::UnknownTopicOrPartition,
             ) if self.expects_refusal || has_rival || recovers => Ok(StepOutcome::Failed),
             Some(code) if code.is_retriable() => Ok(StepOutcome::Retry),
+            _ if view.model.site.turns_away(error) => Ok(StepOutcome::Failed),
             other => Err(format!("{api} of {:?} got {other:?} ({error})", self.plan.session)),
         }
     }

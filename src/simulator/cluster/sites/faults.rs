@@ -53,6 +53,8 @@ pub enum MirrorFaultKind {
     Recheck,
     /// The operator switches one topic or all, and faults hit steps of that switch.
     Failover,
+    /// The operator runs `mirror promote` or `reverse` at the first target until it finishes.
+    Command,
     /// A leader of the origin commits records alone, and is then replaced uncleanly.
     Truncation,
     /// An empty cluster replaces the origin, with or without its cluster id.
@@ -95,6 +97,8 @@ pub fn mirror_faults(plan: Plan) -> Vec<MirrorFault> {
         (Feature::Failover, Failover, 8),
         (Feature::UncleanElections, Truncation, 1),
         (Feature::WipedSource, Wipe, 5),
+        (Feature::Promotion, Command, 4),
+        (Feature::Reversal, Command, 4),
     ];
     for (_, kind, earliest) in special.into_iter().filter(|it| plan.has(it.0)) {
         faults[earliest + prng.below(3) as usize].kind = kind;
@@ -113,6 +117,23 @@ fn obstruct(world: &mut ClusterWorld<'_>, obstacle: Obstacle, nanos: u64) {
 fn isolate(world: &mut ClusterWorld<'_>, leader: usize, nanos: u64) {
     let (from, traffic) = ((1 << world.nodes.len()) - 1, AffectedTraffic::RequestsToBrokers);
     obstruct(world, Obstacle { from, to: 1 << leader, traffic, delay_nanos: None }, nanos);
+}
+
+/// Injects a fault that most often hits `node`.
+pub(super) fn strike(world: &mut ClusterWorld<'_>, node: usize, down_nanos: u64, prng: &mut Prng) {
+    let node = if prng.percent(65) { node } else { prng.below(world.nodes.len() as u64) as usize };
+    let crash = Crash { cuts_power: prng.percent(50), down_nanos };
+    match prng.below(6) {
+        0 => world.crash(node, crash),
+        1 => world.nodes[node].doom = Some((prng.below(20), crash)),
+        2 => (0..world.nodes.len()).for_each(|node| world.crash(node, crash)),
+        3 => world.stop(node, down_nanos),
+        4 => isolate(world, node, down_nanos),
+        _ => world.nodes[node]
+            .process
+            .iter_mut()
+            .for_each(|it| it.paused_until = world.now + down_nanos),
+    }
 }
 
 impl MirroredRun<'_> {
@@ -144,15 +165,23 @@ impl MirroredRun<'_> {
             MirrorFaultKind::Failover => {
                 desk.switching
                     .extend(desk.topics.iter().filter(|it| topic.is_none_or(|one| one == **it)));
-                for step in SwitchStep::ALL {
-                    let fault = MirrorFault { seed: prng.next_u64() as u16, ..fault };
-                    self.aimed.extend(prng.percent(45).then_some((target, step, fault)));
-                }
+                self.aim_at_steps(target, fault, prng);
+            }
+            MirrorFaultKind::Command => {
+                self.begin_switch(prng);
+                self.aim_at_steps(1, fault, prng);
             }
             MirrorFaultKind::Truncation => return self.truncate_origin(nanos, prng),
             MirrorFaultKind::Wipe => self.wipe_origin(prng),
         }
         Ok(())
+    }
+
+    fn aim_at_steps(&mut self, target: usize, fault: MirrorFault, prng: &mut Prng) {
+        for step in SwitchStep::ALL {
+            let fault = MirrorFault { seed: prng.next_u64() as u16, ..fault };
+            self.aimed.extend(prng.percent(45).then_some((target, step, fault)));
+        }
     }
 
     /// Injects the fault that waits for the step that `node` has just taken.
@@ -164,20 +193,7 @@ impl MirroredRun<'_> {
         self.at(site, |world| {
             world.tell(|_| format!("FAULT at the step {step:?}"));
             world.model.site.counts.aimed_faults[step as usize] += 1;
-            let node =
-                if prng.percent(65) { node } else { prng.below(world.nodes.len() as u64) as usize };
-            let crash = Crash { cuts_power: prng.percent(50), down_nanos };
-            match prng.below(6) {
-                0 => world.crash(node, crash),
-                1 => world.nodes[node].doom = Some((prng.below(20), crash)),
-                2 => (0..world.nodes.len()).for_each(|node| world.crash(node, crash)),
-                3 => world.stop(node, down_nanos),
-                4 => isolate(world, node, down_nanos),
-                _ => world.nodes[node]
-                    .process
-                    .iter_mut()
-                    .for_each(|it| it.paused_until = world.now + down_nanos),
-            }
+            strike(world, node, down_nanos, &mut prng);
         });
     }
 

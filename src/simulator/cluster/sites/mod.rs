@@ -1,18 +1,24 @@
 //! A mirrored run has two or three sites. Each is a [`ClusterWorld`] with the same node ids, and all
 //! share one clock. The first is the origin, and each other one mirrors the site before it.
 
+mod commands;
+mod evidence;
 mod faults;
 mod gateways;
 mod operating;
+mod reversed;
+mod switching;
 mod verdicts;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+pub use self::commands::{CallResult, CommandCall, CommandExit, CommandProcess, ProductParts};
 pub use self::faults::{MirrorFault, MirrorFaultKind, mirror_faults};
 use self::gateways::SiteGateways;
 pub(super) use self::gateways::{GATEWAY, public_address, public_node_at};
 use self::operating::MirrorDesk;
+use self::switching::SwitchOperator;
 use self::verdicts::{MirrorPair, check_last_logs};
 use super::clients::operator;
 use super::ending::Expectation;
@@ -45,6 +51,9 @@ struct MirroredRun<'a> {
     tick_at: u64,
     /// Faults that wait for a step of a switch, each with its target.
     aimed: VecDeque<(usize, SwitchStep, MirrorFault)>,
+    product: ProductParts,
+    /// Set once a promotion or a reverse has been decided on.
+    switch: Option<SwitchOperator>,
     narrator: Option<Narrator<'a>>,
 }
 
@@ -56,6 +65,7 @@ struct MirroredRun<'a> {
 pub fn run_mirrored(
     plan: Plan,
     faults: Vec<MirrorFault>,
+    product: ProductParts,
     narrator: Option<Narrator<'_>>,
 ) -> Result<RunReport, Violation> {
     let count = 2 + usize::from(plan.has(Feature::Chain));
@@ -70,6 +80,8 @@ pub fn run_mirrored(
         now: 1,
         tick_at: TICK_NANOS,
         aimed: VecDeque::new(),
+        product,
+        switch: None,
         narrator,
     };
     (0..count).for_each(|site| run.open(site));
@@ -97,7 +109,9 @@ impl<'a> MirroredRun<'a> {
     fn open(&mut self, site: usize) {
         let (now, cleanup) = (self.now, self.sites[0].layout.cleanup);
         let is_standalone = self.plan.of_site(site).has(Feature::StandaloneTarget);
+        let rewinds = self.plan.has(Feature::Promotion) || self.plan.has(Feature::Reversal);
         self.at(site, |world| {
+            world.model.site.rewinds = rewinds;
             world.layout.place_at(site);
             (world.now, world.model.cleanup) = (now, cleanup);
             world.model.site.client = FIRST_WRITER + site as u32;
@@ -124,11 +138,15 @@ impl<'a> MirroredRun<'a> {
             self.inject(fault)?;
         }
         self.pass(1000 * MILLISECOND)?;
+        self.await_switch()?;
         self.aimed.clear();
         for world in &mut self.sites {
             world.winding_down = true;
             world.model.cluster.get_or_insert_default().is_healing = true;
             world.nodes.iter_mut().for_each(|node| node.doom = None);
+        }
+        if self.sites[0].model.site.is_closing {
+            return self.finish_reversed();
         }
         self.at(0, |origin| origin.expect(Expectation::End, 0));
         while !self.sites[0].is_finished {
@@ -171,8 +189,11 @@ impl<'a> MirroredRun<'a> {
         if time >= self.tick_at {
             self.tick_at = time + TICK_NANOS;
             (1..self.sites.len()).try_for_each(|site| self.tick(site))?;
+            if let Some(operator) = self.switch.as_mut().filter(|it| it.outcome.is_none()) {
+                operator.evidence.sample(&mut self.sites);
+            }
         }
-        Ok(())
+        self.operate_switch()
     }
 
     fn tick(&mut self, site: usize) -> Result<(), Violation> {
@@ -189,6 +210,9 @@ impl<'a> MirroredRun<'a> {
                 process.broker.loads.is_calm = is_calm;
             }
         });
+        if self.sites[0].model.site.is_closing {
+            self.check_way_back()?;
+        }
         self.pair(site).check_copies().map_err(at_site(site))
     }
 
@@ -233,6 +257,9 @@ impl<'a> MirroredRun<'a> {
                 }
             }
             self.tick(site)?;
+            if site == 1 {
+                self.check_switch()?;
+            }
             check_last_logs(&mut self.sites[site]).map_err(at_site(site))?;
             self.gateways.disconnect(&mut self.sites, site);
             let target = self.sites.remove(site);

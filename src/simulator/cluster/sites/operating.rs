@@ -12,7 +12,7 @@ use crate::mirrors::{SettingsOrder, mirrored_topics};
 use crate::plan::{Feature, Plan};
 use crate::types::{ClusterId, Uuid};
 
-const NAME: &str = "m";
+pub(super) const NAME: &str = "m";
 /// Longer than faults can keep a source's high watermark or metadata behind.
 const TRUNCATION_WAIT_MILLIS: u64 = 10_000;
 
@@ -34,6 +34,14 @@ pub(super) struct MirrorDesk {
     pub(super) released: BTreeSet<Arc<str>>,
     /// Until then, stopped partitions are told to run their checks again.
     pub(super) rechecks_until: u64,
+    /// Set once a command switches the mirror. The desk then only removes its obstacles.
+    is_handed_over: bool,
+}
+
+pub(super) fn bootstrap_servers(world: &ClusterWorld<'_>) -> String {
+    let site = world.layout.site.expect("it is a site");
+    let address = |node| format!("{}:{CLIENT_PORT}", public_host(site, node));
+    Vec::from_iter(world.layout.brokers().map(address)).join(",")
 }
 
 impl MirrorDesk {
@@ -48,9 +56,14 @@ impl MirrorDesk {
         }
     }
 
+    pub(super) fn hand_over(&mut self) {
+        (self.is_handed_over, self.recopies_left) = (true, u32::MAX / 2);
+    }
+
     fn wanted_state(&self, topic: Option<&str>, now: u64) -> MirrorState {
         match topic {
             Some(name) if self.switching.contains(name) => MirrorState::Switching,
+            _ if self.is_handed_over => MirrorState::Copying,
             _ if self.pause.0 == topic && now < self.pause.1 => MirrorState::Paused,
             _ => MirrorState::Copying,
         }
@@ -78,6 +91,7 @@ impl MirrorDesk {
         let settings = image.settings(resource_type::BROKER, "");
         let changes = match settings.and_then(|it| it.get(&mirror_setting(NAME, "state"))) {
             None => self.creation(source, source_id),
+            Some(state) if state == MirrorState::Switched.name() => Vec::new(),
             Some(state) if state != wanted => vec![("state", wanted.to_owned())],
             Some(_) => Vec::new(),
         };
@@ -90,13 +104,8 @@ impl MirrorDesk {
     }
 
     fn creation(&self, source: &ClusterWorld<'_>, id: ClusterId) -> Vec<(&'static str, String)> {
-        let site = source.layout.site.expect("it is a site");
-        let servers = source
-            .layout
-            .brokers()
-            .map(|node| format!("{}:{CLIENT_PORT}", public_host(site, node)));
         let mut settings = vec![
-            ("bootstrap.servers", servers.collect::<Vec<_>>().join(",")),
+            ("bootstrap.servers", bootstrap_servers(source)),
             ("source.cluster.id", id.to_string()),
             ("topics", self.topics.join("|")),
             ("state", MirrorState::Copying.name().to_owned()),

@@ -21,7 +21,10 @@ pub(super) struct MirrorPair<'r, 'a> {
     pub(super) desk: &'r MirrorDesk,
 }
 
-fn leader_of<'r>(world: &'r ClusterWorld<'_>, id: TopicPartition) -> Option<&'r Partition> {
+pub(super) fn leader_of<'r>(
+    world: &'r ClusterWorld<'_>,
+    id: TopicPartition,
+) -> Option<&'r Partition> {
     world.nodes[node_index(world.model.image()?.partition(id)?.leader)?].replica(id)
 }
 
@@ -61,6 +64,9 @@ impl MirroredRun<'_> {
                 MirrorState::Switched => SwitchStep::Switched,
                 _ => continue,
             };
+            if (site, step) == (1, SwitchStep::Switched) {
+                self.topic_switched(topic, &mirror);
+            }
             let model = &mut self.sites[site].model.site;
             model.counts.switches += u64::from(step == SwitchStep::Switched);
             model.steps.push((step, node_index(topic.partitions[0].leader).unwrap_or(0)));
@@ -113,7 +119,7 @@ impl MirrorPair<'_, '_> {
         }
         let Some(offset) = self.target.model.site.offsets.get(&id) else { return Ok(()) };
         let at_origin = TopicPartition { topic: self.run.origins[&id.topic], ..id };
-        let sent = self.run.sites[0].model.site.offsets.get(&at_origin).unwrap_or(&-1);
+        let sent = self.run.sites[0].model.site.highest_offsets.get(&at_origin).unwrap_or(&-1);
         copied_offsets::check(*offset, *sent, copy).map_err(self.blame("copied_offsets", id))
     }
 
