@@ -1,7 +1,7 @@
 //! The operator who moves the clients from the origin to its first target, by the real
 //! `millstream mirror promote` or `reverse`.
 //!
-//! The command starts shortly before or after the origin's clients are told to stop, and during a
+//! The command starts shortly before or after the origin's clients are told to stop. During a
 //! reverse they go on until they are refused. Faults hit its requests, and it is killed. The operator
 //! does only what the manual says: run it again, resume what is paused, and recopy what has stopped.
 
@@ -25,6 +25,9 @@ use crate::report::Violation;
 
 /// The most faults that hit the requests of all runs of the command.
 const FAULTS_MAX: u64 = 6;
+/// A throttled or overtaken copy may never catch up with running clients, so a reverse stops them too
+/// after this time.
+const CATCH_UP_NANOS: u64 = 8000 * MILLISECOND;
 
 pub(super) struct SwitchOperator {
     prng: Prng,
@@ -92,8 +95,10 @@ impl MirroredRun<'_> {
 
     fn drive(&mut self, operator: &mut SwitchOperator) -> Result<(), Violation> {
         if self.now >= operator.stops_at {
-            self.sites[0].model.site.keeps_offsets = true;
-            self.sites[0].winding_down |= self.plan.has(Feature::Promotion);
+            let origin = &mut self.sites[0];
+            origin.model.site.keeps_offsets = true;
+            origin.winding_down |=
+                self.plan.has(Feature::Promotion) || self.now >= operator.stops_at + CATCH_UP_NANOS;
         }
         if operator.command.is_none() && self.now >= operator.starts_at {
             self.start_command(operator);
