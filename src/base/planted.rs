@@ -455,6 +455,10 @@ bugs! {
     MirrorOffsetBeyondEnd,
     /// Ends the switch of a topic when the first of its partitions has reported its reset.
     MirrorSwitchesAtFirstReset,
+    /// `promote` and `reverse` do not wait for the source's open transactions.
+    MirrorPromotesOpenTransactions,
+    /// They do not wait for the groups' offsets.
+    MirrorPromotesWithoutOffsets,
     /// Elects a replica that is not in sync although unclean elections are off.
     ControllerElectsOutOfSync,
     /// Leaves a fenced broker among the in-sync replicas.

@@ -92,6 +92,7 @@ pub(crate) fn mirror_catchers(bug: Bug) -> &'static [&'static str] {
         Bug::MirrorTakesWrites => &["read_only"],
         Bug::MirrorSkipsChecks => &["faithful", "stops"],
         Bug::MirrorOffsetBeyondEnd => &["copied_offsets"],
+        Bug::MirrorPromotesOpenTransactions | Bug::MirrorPromotesWithoutOffsets => &["promoted"],
         _ => &[],
     }
 }

@@ -13,6 +13,8 @@ use std::time::{Duration, Instant};
 
 use millstream::cli::{self, CliError};
 use millstream::client::host::{self, SimulatedHost};
+#[cfg(feature = "planted")]
+use millstream::planted;
 use millstream::runtime::NodeMirrors;
 use millstream::shard::Report;
 use millstream_sim::{CallResult, CommandCall, CommandExit, CommandProcess, ProductParts};
@@ -38,7 +40,11 @@ struct CommandThread {
 
 fn start_command(words: Vec<String>, clock: Duration) -> Box<dyn CommandProcess> {
     let ((call, calls), (result, results)) = (channel(), channel());
+    #[cfg(feature = "planted")]
+    let bug = planted::Bug::ALL.iter().copied().find(|bug| planted::planted(*bug));
     let run = move || {
+        #[cfg(feature = "planted")]
+        planted::plant(bug);
         // A stray reading of the real clock lies in the command's far future, whatever the run's speed.
         let started = (Instant::now().checked_sub(YEAR).expect("Linux allows it"), clock);
         let (calls, clock) = (call.clone(), Cell::new(clock));

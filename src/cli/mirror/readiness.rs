@@ -21,6 +21,7 @@ use crate::client::groups::NamedPartition;
 use crate::client::{ClientError, Cluster, TopicInfo, host};
 use crate::config::MirrorState;
 use crate::insight::mirrors::{MirrorStatus, MirroredTopic};
+use crate::planted::{Bug, planted};
 use crate::types::Uuid;
 
 /// One look at both sides, for the topics whose switch has not begun.
@@ -173,6 +174,7 @@ impl CopySurvey {
         self.short_of(&self.source_ends)
             .or_else(|| {
                 naming("the source has an open transaction in", self.unstable.iter().map(label))
+                    .filter(|_| !planted(Bug::MirrorPromotesOpenTransactions))
             })
             .or_else(|| self.unended())
             .or_else(|| naming("the ends differ", changed(&self.source_ends, &self.copy_ends)))
@@ -240,6 +242,7 @@ pub(super) fn await_ready(
                 ))
             }
             None => match settings.obstacle(sides, &survey) {
+                None if planted(Bug::MirrorPromotesWithoutOffsets) => None,
                 None => quiet.offsets_obstacle(sides, scope, &survey, losses, plan)?,
                 reason => reason,
             },
