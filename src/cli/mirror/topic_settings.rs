@@ -8,7 +8,7 @@ use super::mirrored::{TOPIC_RESOURCE, is_following, names};
 use super::plan::naming;
 use super::readiness::CopySurvey;
 use super::source::MirrorSides;
-use crate::client::{Answer, ClientError, Cluster, acls, groups};
+use crate::client::{Answer, ClientError, Cluster, acls, groups, host};
 use crate::insight::mirrors::MirrorStatus;
 use crate::mirror::catalog::{
     CopiedSettings, SourceSetting, acls_digest, may_be_mirrored_acl, mirrored_acls,
@@ -46,7 +46,7 @@ impl SettingsCheck {
         let (reason, since) = match uncopied(sides, &survey.status) {
             Ok(stale) => (
                 naming("settings or ACLs are not copied yet", stale),
-                *self.first_difference.get_or_insert_with(Instant::now),
+                *self.first_difference.get_or_insert_with(host::now),
             ),
             Err(error) => (
                 Some(format!("the brokers have to copy the settings once more: {}", error.cause())),

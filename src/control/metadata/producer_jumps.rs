@@ -5,7 +5,7 @@
 //! any step, and no backup need have seen it. So:
 //!
 //! - A jump lands in the upper half of a step, where no restored cluster begins. The place there
-//!   follows from the step that it leaves, so a restored cluster that repeats the switch lands
+//!   follows from the step before any jump, so a restored cluster that repeats the switch lands
 //!   elsewhere than the lost one.
 //! - The id from before the first jump is stored, and only that id is compared with a fence.
 
@@ -36,10 +36,11 @@ impl Image {
             );
         }
         let half = PRODUCER_ID_STEP / 2;
-        let landing = (step + 1) * PRODUCER_ID_STEP + half + own % LANDINGS * (half / LANDINGS);
-        let before = self.producer_id_before_jumps().get().to_string();
+        let before = self.producer_id_before_jumps().get();
+        let place = before / PRODUCER_ID_STEP % LANDINGS;
+        let landing = (step + 1) * PRODUCER_ID_STEP + half + place * (half / LANDINGS);
         vec![
-            MetadataRecord::bucket_setting(BEFORE_JUMP, before),
+            MetadataRecord::bucket_setting(BEFORE_JUMP, before.to_string()),
             MetadataRecord::ProducerIds { next: ProducerId::new(landing) },
         ]
     }

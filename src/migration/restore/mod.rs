@@ -19,7 +19,7 @@ pub use self::moment::{OffsetsChoice, RestoredMoment};
 use self::objects::Objects;
 pub use self::role::RestoredRole;
 pub use self::schemas::{StoredSchemaBackup, StoredSchemas};
-use crate::config::{TIERED_TOPIC, asks_for_tiering};
+use crate::config::{TIERED_TOPIC, TopicMirror, asks_for_tiering};
 use crate::disk::Change;
 use crate::import::commit;
 use crate::log::RetentionLimits;
@@ -403,7 +403,11 @@ impl RestorePlan {
         role: RestoredRole,
     ) -> Image {
         let manifests = self.topics.iter().flat_map(RestoredTopic::manifests);
-        let newest = manifests.map(|it| it.leader_epoch.get()).max().unwrap_or(0);
+        // Clients' batches must have a later epoch than a mirror's reset, or it would count as lost.
+        let mirrored = self.image.topics().filter_map(|topic| TopicMirror::read(&topic.settings));
+        let resets = mirrored.flat_map(|it| it.copy_ends.into_values()).map(|it| it.leader_epoch);
+        let newest =
+            manifests.map(|it| it.leader_epoch).chain(resets).max().map_or(0, |it| it.get());
         let state = PartitionState {
             replicas: vec![*node],
             in_sync_replicas: vec![*node],

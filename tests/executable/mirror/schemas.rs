@@ -70,3 +70,13 @@ fn a_copy_is_decoded_if_another_mirror_copies_the_schemas_of_its_source() {
     }
     await_text(&target, "consume t --decode", r#"{"cents":2}"#);
 }
+
+#[test]
+fn a_copy_is_not_decoded_after_a_reverse_if_both_registries_give_out_ids() {
+    let ((east, _), (west, _)) = (with_schema("cents"), Registry::start(&[]));
+    east.produce(&["t"], RECORD);
+    create_mirror(&east, &west, "");
+    run(&west, "mirror promote m --topics _schemas --execute");
+    run(&west, "mirror reverse m --topics t --execute");
+    await_text(&east, "mirror status m", LEFT_BEHIND);
+}

@@ -29,7 +29,7 @@ use super::MirrorReport;
 use super::rounds::source::{ListedSourceTopic, error_name, metadata_call};
 use super::rounds::{RoundAge, RoundProgress, RoundWork, SyncAnswer, SyncFacts, SyncRound};
 use crate::acl::{AclEffect, AclResource};
-use crate::config::{MirrorSettings, MirrorState, StopCause, TopicMirror, can_be_mirrored};
+use crate::config::{MirrorSettings, MirrorState, TopicMirror, can_be_mirrored};
 use crate::controller::MirrorChange;
 use crate::metadata::{IN_SYNC_MIN_SETTING, Image, SCHEMAS_TOPIC, validate_topic_name};
 use crate::protocol::messages::describe_acls::DescribeAclsResponse;
@@ -245,12 +245,10 @@ fn is_following(copy: &TopicMirror) -> bool {
 /// Whether the source's topic is the one that was copied, so that its grants apply to the copy. That
 /// holds for a paused or stopped copy too, which a failover may need.
 fn is_original(facts: &SyncFacts<'_>, name: &str, source: ListedSourceTopic) -> bool {
-    use StopCause::{Diverged, Missing, OtherCluster, Recreated, Truncated};
     facts.copy_named(name).is_some_and(|(topic, copy)| {
-        let mut causes = copy.stopped.values().map(|it| it.cause);
+        // Without topic ids, only the check of records shows a recreation, and it needs a running copy.
         let may_be_recreated = copy.source_topic == Uuid::ZERO
-            && causes
-                .any(|it| matches!(it, Diverged | Missing | OtherCluster | Recreated | Truncated));
+            && (copy.state == MirrorState::Paused || !copy.stopped.is_empty());
         is_following(copy)
             && !copy.wants_recopy
             && !may_be_recreated

@@ -34,7 +34,11 @@ impl SourceSchemas {
             (_, None) if is_due => Self::Copied,
             (_, Some((_, Some(copy)))) if copy.name == mirror.name => Self::Copied,
             (Some(Uuid::ZERO), _) | (_, None) => Self::Left,
-            (Some(id), Some((own, Some(copy)))) if copy.source_topic == id => Self::Shared(own.id),
+            (Some(id), Some((own, Some(copy))))
+                if copy.source_topic == id && super::is_following(copy) =>
+            {
+                Self::Shared(own.id)
+            }
             _ => return false,
         };
         true
@@ -46,9 +50,12 @@ impl SourceSchemas {
         facts: &SyncFacts<'_>,
         response: &DescribeConfigsResponse<'_>,
     ) {
-        let mut settings = response.results.iter().flat_map(|it| it.configs);
-        let origin = settings.find(|it| it.name == TopicMirror::SOURCE_TOPIC);
-        let origin = origin.and_then(|it| it.value?.parse::<Uuid>().ok());
+        let settings = || response.results.iter().flat_map(|it| it.configs);
+        let value = |name: &str| settings().find(|it| it.name == name)?.value;
+        // A registry that has been switched gives out ids of its own.
+        let follows = matches!(value(TopicMirror::STATE), Some("copying" | "paused"));
+        let origin = value(TopicMirror::SOURCE_TOPIC).filter(|_| follows);
+        let origin = origin.and_then(|id| id.parse::<Uuid>().ok());
         let own = facts.topics.named(SCHEMAS_TOPIC).map(|it| it.0.id);
         *self = own.filter(|it| Some(*it) == origin).map_or(Self::Left, Self::Shared);
     }
