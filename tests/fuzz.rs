@@ -294,6 +294,7 @@ fn objects_in_the_bucket() {
         indexes: [vec![0, 0, 1, 0, 0, 0, 0x80, 0], vec![0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 2, 0]],
         aborted: Vec::new(),
         producer_snapshot: vec![1],
+        epochs: Default::default(),
     };
     let offsets = vec![(PartitionIndex::new(1), end)];
     let offsets = BackedUpOffsets { group: "g".into(), topic: "t".into(), offsets };

@@ -1243,6 +1243,8 @@ impl<'a> Manifest<'a> {
   pub const VT_SET_ASIDE: ::flatbuffers::VOffsetT = 18;
   pub const VT_IS_CLOSED: ::flatbuffers::VOffsetT = 20;
   pub const VT_PAGED: ::flatbuffers::VOffsetT = 22;
+  pub const VT_ACTIVATION: ::flatbuffers::VOffsetT = 24;
+  pub const VT_UNTIERED_END_OFFSET: ::flatbuffers::VOffsetT = 26;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -1254,6 +1256,8 @@ impl<'a> Manifest<'a> {
     args: &'args ManifestArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Manifest<'bldr>> {
     let mut builder = ManifestBuilder::new(_fbb);
+    builder.add_untiered_end_offset(args.untiered_end_offset);
+    builder.add_activation(args.activation);
     builder.add_end_offset(args.end_offset);
     builder.add_start_offset(args.start_offset);
     builder.add_writer(args.writer);
@@ -1338,6 +1342,20 @@ impl<'a> Manifest<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<PagedSegments>(Manifest::VT_PAGED, None)}
   }
+  #[inline]
+  pub fn activation(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Manifest::VT_ACTIVATION, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn untiered_end_offset(&self) -> i64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<i64>(Manifest::VT_UNTIERED_END_OFFSET, Some(-1)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Manifest<'_> {
@@ -1356,6 +1374,8 @@ impl ::flatbuffers::Verifiable for Manifest<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, Segment>>>("set_aside", Self::VT_SET_ASIDE, false)?
      .visit_field::<bool>("is_closed", Self::VT_IS_CLOSED, false)?
      .visit_field::<PagedSegments>("paged", Self::VT_PAGED, false)?
+     .visit_field::<u64>("activation", Self::VT_ACTIVATION, false)?
+     .visit_field::<i64>("untiered_end_offset", Self::VT_UNTIERED_END_OFFSET, false)?
      .finish();
     Ok(())
   }
@@ -1371,6 +1391,8 @@ pub struct ManifestArgs<'a> {
     pub set_aside: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, Segment>>>,
     pub is_closed: bool,
     pub paged: Option<&'a PagedSegments>,
+    pub activation: u64,
+    pub untiered_end_offset: i64,
 }
 impl<'a> Default for ManifestArgs<'a> {
   #[inline]
@@ -1386,6 +1408,8 @@ impl<'a> Default for ManifestArgs<'a> {
       set_aside: None,
       is_closed: false,
       paged: None,
+      activation: 0,
+      untiered_end_offset: -1,
     }
   }
 }
@@ -1436,6 +1460,14 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ManifestBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<&PagedSegments>(Manifest::VT_PAGED, paged);
   }
   #[inline]
+  pub fn add_activation(&mut self, activation: u64) {
+    self.fbb_.push_slot::<u64>(Manifest::VT_ACTIVATION, activation, 0);
+  }
+  #[inline]
+  pub fn add_untiered_end_offset(&mut self, untiered_end_offset: i64) {
+    self.fbb_.push_slot::<i64>(Manifest::VT_UNTIERED_END_OFFSET, untiered_end_offset, -1);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ManifestBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ManifestBuilder {
@@ -1463,6 +1495,8 @@ impl ::core::fmt::Debug for Manifest<'_> {
       ds.field("set_aside", &self.set_aside());
       ds.field("is_closed", &self.is_closed());
       ds.field("paged", &self.paged());
+      ds.field("activation", &self.activation());
+      ds.field("untiered_end_offset", &self.untiered_end_offset());
       ds.finish()
   }
 }
@@ -1491,6 +1525,7 @@ impl<'a> SegmentMeta<'a> {
   pub const VT_TIME_INDEX: ::flatbuffers::VOffsetT = 16;
   pub const VT_TRANSACTION_INDEX: ::flatbuffers::VOffsetT = 18;
   pub const VT_PRODUCER_SNAPSHOT: ::flatbuffers::VOffsetT = 20;
+  pub const VT_EPOCHS: ::flatbuffers::VOffsetT = 22;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -1505,6 +1540,7 @@ impl<'a> SegmentMeta<'a> {
     builder.add_bytes(args.bytes);
     builder.add_end_offset(args.end_offset);
     builder.add_base_offset(args.base_offset);
+    if let Some(x) = args.epochs { builder.add_epochs(x); }
     if let Some(x) = args.producer_snapshot { builder.add_producer_snapshot(x); }
     if let Some(x) = args.transaction_index { builder.add_transaction_index(x); }
     if let Some(x) = args.time_index { builder.add_time_index(x); }
@@ -1578,6 +1614,13 @@ impl<'a> SegmentMeta<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u8>>>(SegmentMeta::VT_PRODUCER_SNAPSHOT, None)}
   }
+  #[inline]
+  pub fn epochs(&self) -> Option<::flatbuffers::Vector<'a, Epoch>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, Epoch>>>(SegmentMeta::VT_EPOCHS, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for SegmentMeta<'_> {
@@ -1595,6 +1638,7 @@ impl ::flatbuffers::Verifiable for SegmentMeta<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u8>>>("time_index", Self::VT_TIME_INDEX, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u8>>>("transaction_index", Self::VT_TRANSACTION_INDEX, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u8>>>("producer_snapshot", Self::VT_PRODUCER_SNAPSHOT, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, Epoch>>>("epochs", Self::VT_EPOCHS, false)?
      .finish();
     Ok(())
   }
@@ -1609,6 +1653,7 @@ pub struct SegmentMetaArgs<'a> {
     pub time_index: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u8>>>,
     pub transaction_index: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u8>>>,
     pub producer_snapshot: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u8>>>,
+    pub epochs: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, Epoch>>>,
 }
 impl<'a> Default for SegmentMetaArgs<'a> {
   #[inline]
@@ -1623,6 +1668,7 @@ impl<'a> Default for SegmentMetaArgs<'a> {
       time_index: None,
       transaction_index: None,
       producer_snapshot: None,
+      epochs: None,
     }
   }
 }
@@ -1669,6 +1715,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> SegmentMetaBuilder<'a, 'b, A>
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(SegmentMeta::VT_PRODUCER_SNAPSHOT, producer_snapshot);
   }
   #[inline]
+  pub fn add_epochs(&mut self, epochs: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , Epoch>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(SegmentMeta::VT_EPOCHS, epochs);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> SegmentMetaBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     SegmentMetaBuilder {
@@ -1695,6 +1745,7 @@ impl ::core::fmt::Debug for SegmentMeta<'_> {
       ds.field("time_index", &self.time_index());
       ds.field("transaction_index", &self.transaction_index());
       ds.field("producer_snapshot", &self.producer_snapshot());
+      ds.field("epochs", &self.epochs());
       ds.finish()
   }
 }

@@ -21,6 +21,9 @@ pub(super) struct SimBucket {
     /// The segments that were unnamed when a leader set them aside. An earlier leader's deletion of
     /// them may still arrive.
     pub(super) found_unnamed: RefCell<BTreeSet<SegmentName>>,
+    /// The pages of the manifests that were put back. A cut may have deleted them, and the leader
+    /// then rebuilds them.
+    pub(super) old_pages: RefCell<BTreeSet<String>>,
     writes: Cell<u64>,
 }
 

@@ -73,8 +73,9 @@ pub(super) fn place(start: &Start, identity: &Identity) -> Result<Option<BrokerP
     let directory = fs::metadata(&path).map_err(failed)?;
     let born = directory.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
     let (born, path) = (born.unwrap_or_default().as_nanos() as u64, path.as_os_str());
+    let host_id = start.settings.tiering.as_ref().and_then(|it| it.host_id.as_deref());
     let place = |first| BrokerPlace::new(born, directory.ino(), path.as_encoded_bytes(), first);
-    Ok(identity.endpoints.first().map(place))
+    Ok(identity.endpoints.first().map(place).map(|it| host_id.map_or(it, |id| it.on_host(id))))
 }
 
 /// Returns a warning if a host name other than `localhost` resolves only to loopback addresses, so

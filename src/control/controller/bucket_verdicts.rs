@@ -3,8 +3,8 @@
 
 use crate::config::{BrokerSettings, TIERED_TOPIC, TopicSettings, asks_for_tiering};
 use crate::metadata::{
-    BUCKET_DELETED, BUCKET_OWNER, BucketDeletion, Image, MetadataRecord, Topic, newly_tiered_name,
-    resource_type,
+    BUCKET_ACTIVATIONS, BUCKET_DELETED, BUCKET_OWNER, BucketDeletion, Image, MetadataRecord, Topic,
+    newly_tiered_name, refill_name, resource_type,
 };
 
 /// Puts the verdicts before `records`, so that no broker sees a change without its verdict.
@@ -27,8 +27,7 @@ pub(super) fn prepend(image: &Image, settings: &BrokerSettings, records: &mut Ve
                 let topic = image.topic_named(resource);
                 let topic =
                     topic.filter(|it| !asks_for_tiering(&it.settings) && !is_replaced(it.id));
-                let names = topic.into_iter().flat_map(|topic| names_of(topic));
-                verdicts.extend(names.map(|it| MetadataRecord::bucket_setting(&it, "true".into())));
+                verdicts.extend(topic.into_iter().flat_map(|it| of_activation(image, it)));
             }
             _ => {}
         }
@@ -37,11 +36,18 @@ pub(super) fn prepend(image: &Image, settings: &BrokerSettings, records: &mut Ve
 }
 
 fn names_of(topic: &Topic) -> impl Iterator<Item = String> {
-    topic.states().map(|(id, _)| newly_tiered_name(id))
+    let marks = topic.states().map(|(id, _)| newly_tiered_name(id));
+    marks.chain([format!("{BUCKET_ACTIVATIONS}{}", topic.id)])
+}
+
+fn of_activation(image: &Image, topic: &Topic) -> Vec<MetadataRecord> {
+    let count = image.activation(topic.id).saturating_add(1).to_string();
+    names_of(topic).map(|name| MetadataRecord::bucket_setting(&name, count.clone())).collect()
 }
 
 fn of_deletion(image: &Image, settings: &BrokerSettings, topic: &Topic) -> Vec<MetadataRecord> {
-    let stored = names_of(topic).filter(|name| image.bucket_setting(name).is_some());
+    let names = names_of(topic).chain(topic.states().map(|(id, _)| refill_name(id)));
+    let stored = names.filter(|name| image.bucket_setting(name).is_some());
     let mut records = Vec::from_iter(stored.map(|it| MetadataRecord::bucket_setting_removal(&it)));
     // A topic keeps the setting when tiering is turned off.
     let is_tiered = || {

@@ -285,7 +285,7 @@ fn dispatch(image: &Image, policy: &Policy<'_>, prng: &mut Prng, command: &Comma
             Decision { records, answer: Answer::ProducerIds(first) }
         }
         Command::SwapBucketSetting(swap) => {
-            let records = Vec::from_iter(swap.decide(image, policy.broker));
+            let records = swap.decide(image, policy.broker);
             Decision { records, answer: Answer::Swapped }
         }
         Command::ChangeMirrors { sender, changes } => {

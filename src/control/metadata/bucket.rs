@@ -4,7 +4,7 @@
 use core::fmt;
 
 use super::{Image, MetadataRecord, resource_type};
-use crate::types::{Timestamp, TopicPartition, Uuid};
+use crate::types::{LeaderEpoch, Offset, Timestamp, TopicPartition, Uuid};
 
 /// The stamps by which the cluster proves that it owns the prefix.
 pub const BUCKET_OWNER: &str = "millstream.bucket.owner";
@@ -19,8 +19,17 @@ pub const BUCKET_PLACE: &str = "millstream.bucket.place.";
 pub const BUCKET_DELETED: &str = "millstream.bucket.deleted.";
 /// Followed by `TOPIC_ID:PARTITION`. Set from the moment at which an existing topic becomes tiered
 /// until the partition's first upload. Meanwhile no uploaded record leaves a disk, so the partition is
-/// tiered from the start of its local log.
+/// tiered from the start of its local log. The value is the topic's [`Image::activation`], so a late
+/// request cannot remove the next mark.
 pub const BUCKET_NEW: &str = "millstream.bucket.new.";
+/// Followed by a topic's id: see [`Image::activation`].
+pub const BUCKET_ACTIVATIONS: &str = "millstream.bucket.activations.";
+/// Followed by `TOPIC_ID:PARTITION`: the epoch from which a partition that has lost local records
+/// continues after those in the bucket. Its leader sends a [`RefillReport`], and a
+/// [`LogCut`](super::LogCut) then takes the setting's place.
+pub const BUCKET_REFILL: &str = "millstream.bucket.refill.";
+/// The incarnation of this cluster's stamp that a restore or another cluster's claim has replaced.
+pub const BUCKET_REPLACED: &str = "millstream.bucket.replaced";
 /// Set in a read-only copy, to the folder of the cluster whose records it reads.
 pub const BUCKET_SOURCE: &str = "millstream.bucket.source";
 
@@ -59,7 +68,45 @@ pub fn newly_tiered_name(id: TopicPartition) -> String {
     format!("{BUCKET_NEW}{}:{}", id.topic, id.partition)
 }
 
+/// See [`BUCKET_REFILL`].
+pub fn refill_name(id: TopicPartition) -> String {
+    format!("{BUCKET_REFILL}{}:{}", id.topic, id.partition)
+}
+
+/// The offset at which a partition has continued, and its leader's time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RefillReport {
+    pub offset: Offset,
+    pub at: Timestamp,
+}
+
+impl RefillReport {
+    pub fn parse(text: &str) -> Option<Self> {
+        let (offset, millis) = text.split_once(':')?;
+        let offset = Offset::new(offset.parse().ok().filter(|offset| *offset >= 0)?);
+        Some(Self { offset, at: Timestamp::new(millis.parse().ok()?) })
+    }
+}
+
+impl fmt::Display for RefillReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.offset.get(), self.at.get())
+    }
+}
+
 impl Image {
+    /// Begins at 1, and rises each time that tiering is turned on for the existing topic. A manifest
+    /// with a lower number is from before tiering was turned off.
+    pub fn activation(&self, topic: Uuid) -> u64 {
+        let stored = self.bucket_setting(&format!("{BUCKET_ACTIVATIONS}{topic}"));
+        stored.and_then(|count| count.parse().ok()).unwrap_or(1)
+    }
+
+    /// See [`BUCKET_REFILL`].
+    pub fn refill_epoch(&self, id: TopicPartition) -> Option<LeaderEpoch> {
+        self.bucket_setting(&refill_name(id))?.parse().ok().map(LeaderEpoch::new)
+    }
+
     pub fn bucket_deletion(&self, topic: Uuid) -> Option<BucketDeletion> {
         self.bucket_setting(&format!("{BUCKET_DELETED}{topic}")).map(BucketDeletion::parse)
     }

@@ -6,7 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{Broker, Image, MILLSTREAM_LOG_REPORTS, MetadataRecord, resource_type};
+use super::{
+    Broker, Image, MILLSTREAM_LOG_REPORTS, MILLSTREAM_TIERING, MetadataRecord, NO_LEADER,
+    refill_name, resource_type,
+};
 use crate::config::{MirrorState, TopicMirror, asks_for_tiering};
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicPartition, Uuid};
 
@@ -65,8 +68,8 @@ impl Image {
 
     /// The record which says that a partition continues at `offset` from `epoch` on.
     ///
-    /// `None` if the log gets its records back at their old offsets: a mirror copies them again,
-    /// and an emptied log of a tiered topic continues after the bucket's records.
+    /// `None` if a mirror copies the records again. An emptied log of a tiered topic continues after
+    /// the bucket's records, so its record only asks the leader for the offset.
     pub fn log_cut_record(
         &self,
         id: TopicPartition,
@@ -76,18 +79,42 @@ impl Image {
     ) -> Option<MetadataRecord> {
         let settings = &self.topic(id.topic)?.settings;
         let mirror = TopicMirror::read(settings);
-        if mirror.is_some_and(|it| matches!(it.state, MirrorState::Copying | MirrorState::Paused))
-            || offset == Offset::ZERO && asks_for_tiering(settings)
-        {
+        if mirror.is_some_and(|it| matches!(it.state, MirrorState::Copying | MirrorState::Paused)) {
             return None;
         }
+        if offset > Offset::ZERO || !asks_for_tiering(settings) {
+            return Some(self.known_cut_record(id, epoch, offset, now));
+        }
+        let is_reported = self.bucket_source().is_none()
+            && [MILLSTREAM_LOG_REPORTS, MILLSTREAM_TIERING].iter().all(|it| self.all_have(it));
+        is_reported.then(|| MetadataRecord::bucket_setting(&refill_name(id), epoch.to_string()))
+    }
+
+    /// Whether a partition's leader is yet to report a cut. Groups must not begin to read meanwhile.
+    pub fn awaits_cut(&self, id: TopicPartition) -> bool {
+        self.topic(id.topic).is_some_and(|topic| asks_for_tiering(&topic.settings))
+            && self.partition(id).is_some_and(|state| state.leader != NO_LEADER)
+            && self.refill_epoch(id).is_some()
+    }
+
+    fn all_have(&self, feature: &str) -> bool {
+        let has = |broker: &Broker| broker.features.contains_key(feature);
+        !self.is_member || self.brokers.values().all(has)
+    }
+
+    /// The record of a cut whose offset is final.
+    pub fn known_cut_record(
+        &self,
+        id: TopicPartition,
+        epoch: LeaderEpoch,
+        offset: Offset,
+        now: Timestamp,
+    ) -> MetadataRecord {
         let mut cuts = self.log_cuts(id);
         // The commits since the last cut may have a time just after that cut's.
         let earliest = cuts.last().map_or(i64::MIN, |last| last.until.get().saturating_add(1));
         // Kafka and earlier releases stamp a commit with their clock, so a margin would undo it.
-        let knows_cuts = |broker: &Broker| broker.features.contains_key(MILLSTREAM_LOG_REPORTS);
-        let is_mixed = self.is_member && !self.brokers.values().all(knows_cuts);
-        let margin = if is_mixed { 0 } else { CLOCK_MARGIN_MS };
+        let margin = if self.all_have(MILLSTREAM_LOG_REPORTS) { CLOCK_MARGIN_MS } else { 0 };
         let until = Timestamp::new(now.get().saturating_add(margin).max(earliest));
         cuts.retain(|earlier| earlier.offset < offset);
         cuts.push(LogCut { epoch, offset, until });
@@ -99,7 +126,7 @@ impl Image {
         let text =
             |it: &LogCut| format!("{}:{}:{}", it.epoch.get(), it.offset.get(), it.until.get());
         let value = Vec::from_iter(cuts.iter().map(text)).join(",");
-        Some(MetadataRecord::setting(resource_type::BUCKET, RESOURCE, &name_of(id), Some(&value)))
+        MetadataRecord::setting(resource_type::BUCKET, RESOURCE, &name_of(id), Some(&value))
     }
 
     /// The records that remove the cuts of the topics about to be deleted, and of all that are gone.
@@ -170,9 +197,11 @@ mod tests {
     }
 
     #[test]
-    fn an_emptied_log_of_a_tiered_topic_is_no_cut() {
+    fn the_cut_of_an_emptied_tiered_log_waits_for_its_leader() {
         let (mut image, id) = Image::with_one_partition();
         image.set(resource_type::TOPIC, "t", TIERED_TOPIC, Some("true")).unwrap();
-        assert_eq!(steps(&image.with_cut(id, 2, 5, 0).with_cut(id, 4, 0, 0), id), [(2, 5)]);
+        let image = image.with_cut(id, 2, 5, 0).with_cut(id, 4, 0, 0);
+        assert_eq!(steps(&image, id), [(2, 5)]);
+        assert_eq!(image.refill_epoch(id), Some(LeaderEpoch::new(4)));
     }
 }

@@ -52,7 +52,7 @@ impl Objects<'_> {
         if let Some(manifest) = manifest.as_mut().filter(|_| adopts) {
             let survey = FolderSurvey::run(self.0, keys, &names, manifest, now);
             let survey = survey.map_err(|error| format!("cannot read {folder}: {error}"))?;
-            adopted_segments = manifest.adopt(&survey.complete, None);
+            adopted_segments = manifest.adopt(&survey);
             let epochs = manifest.segments.last().map(|it| it.name.leader_epoch);
             manifest.leader_epoch = manifest.leader_epoch.max(epochs.unwrap_or_default());
         }

@@ -51,7 +51,9 @@ pub(crate) fn check_named(bucket: &SimBucket, image: &Image) -> Result<(), Strin
         let name = key.rsplit('/').next().and_then(SegmentName::of_object);
         name.is_some_and(|name| bucket.found_unnamed.borrow().contains(&name))
     };
-    let missing = named.find(|key| !bucket.objects.borrow().contains_key(key) && !was_unnamed(key));
+    let (objects, old_pages) = (bucket.objects.borrow(), bucket.old_pages.borrow());
+    let missing = named
+        .find(|key| !objects.contains_key(key) && !was_unnamed(key) && !old_pages.contains(key));
     missing.map_or(Ok(()), |key| Err(format!("a manifest names {key}, which does not exist")))
 }
 

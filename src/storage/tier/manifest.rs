@@ -108,6 +108,11 @@ pub struct Manifest {
     pub set_aside: Vec<RemoteSegment>,
     /// Set while tiering is turned off for the topic.
     pub is_closed: bool,
+    /// Counts the times that the topic has been tiered; 0 if a release before format 16 wrote it.
+    pub activation: u64,
+    /// The log end offset when the topic became tiered, if it had several replicas. Each had applied
+    /// retention by itself, so a later leader's log may begin anywhere up to here.
+    pub untiered_end: Option<Offset>,
 }
 
 impl Manifest {
@@ -229,9 +234,7 @@ impl Manifest {
         let mut builder = FlatBufferBuilder::new();
         let [segments, set_aside] = [&self.segments, &self.set_aside]
             .map(|list| Some(builder.create_vector_from_iter(list.iter().map(encode_segment))));
-        let epochs = self.epochs.entries().iter();
-        let epochs = epochs.map(|(epoch, start)| format::Epoch::new(epoch.get(), start.get()));
-        let epochs = Some(builder.create_vector_from_iter(epochs));
+        let epochs = Some(builder.create_vector(&encode_epochs(&self.epochs)));
         let paged = self.paged.map(PagedSegments::encode);
         let arguments = format::ManifestArgs {
             number: self.number,
@@ -244,6 +247,8 @@ impl Manifest {
             set_aside,
             is_closed: self.is_closed,
             paged: paged.as_ref(),
+            activation: self.activation,
+            untiered_end_offset: self.untiered_end.map_or(-1, Offset::get),
         };
         let table = format::Manifest::create(&mut builder, &arguments);
         builder.finish(table, None);
@@ -261,10 +266,6 @@ impl Manifest {
         let table = flatbuffers::root::<format::Manifest<'_>>(body).map_err(|_| DAMAGED)?;
         let [segments, set_aside] = [table.segments(), table.set_aside()]
             .map(|list| list.map(|it| it.iter().map(decode_segment).collect()).unwrap_or_default());
-        let mut epochs = LeaderEpochs::default();
-        for it in table.epochs().into_iter().flatten() {
-            epochs.assign(LeaderEpoch::new(it.leader_epoch()), Offset::new(it.start_offset()));
-        }
         let manifest = Self {
             number: table.number(),
             leader_epoch: LeaderEpoch::new(table.leader_epoch()),
@@ -273,9 +274,11 @@ impl Manifest {
             end: Offset::new(table.end_offset()),
             paged: table.paged().map(PagedSegments::decode),
             segments,
-            epochs,
+            epochs: decode_epochs(table.epochs().into_iter().flatten()),
             set_aside,
             is_closed: table.is_closed(),
+            activation: table.activation(),
+            untiered_end: Some(table.untiered_end_offset()).filter(|it| *it >= 0).map(Offset::new),
         };
         if manifest.is_possible() { Ok(manifest) } else { Err(DAMAGED.to_owned()) }
     }
@@ -296,6 +299,19 @@ impl Manifest {
             && self.paged.is_none_or(precedes)
             && self.segments.is_sorted_by(|a, b| a.end_offset < b.end_offset)
     }
+}
+
+pub(super) fn encode_epochs(epochs: &LeaderEpochs) -> Vec<format::Epoch> {
+    let entries = epochs.entries().iter();
+    entries.map(|(epoch, start)| format::Epoch::new(epoch.get(), start.get())).collect()
+}
+
+pub(super) fn decode_epochs<'a>(entries: impl Iterator<Item = &'a format::Epoch>) -> LeaderEpochs {
+    let mut epochs = LeaderEpochs::default();
+    for entry in entries {
+        epochs.assign(LeaderEpoch::new(entry.leader_epoch()), Offset::new(entry.start_offset()));
+    }
+    epochs
 }
 
 pub(super) fn encode_segment(segment: &RemoteSegment) -> format::Segment {

@@ -3,10 +3,10 @@
 use flatbuffers::FlatBufferBuilder;
 
 use super::envelope::{self, DAMAGED};
-use super::manifest::{NUMBERS_BELOW, SEGMENT_BYTES_BELOW};
+use super::manifest::{NUMBERS_BELOW, SEGMENT_BYTES_BELOW, decode_epochs, encode_epochs};
 use super::{BucketDone, BucketResult, RemoteSegment, SegmentName};
 use crate::formats::tier as format;
-use crate::log::AbortedTransaction;
+use crate::log::{AbortedTransaction, LeaderEpochs};
 use crate::types::{Offset, Timestamp};
 
 const MAGIC: u64 = u64::from_le_bytes(*b"MILLMETA");
@@ -33,6 +33,8 @@ pub struct SegmentMeta {
     pub aborted: Vec<AbortedTransaction>,
     /// The producers at `end_offset`; empty if they are not known.
     pub producer_snapshot: Vec<u8>,
+    /// The epochs of the records; empty before format 16.
+    pub epochs: LeaderEpochs,
 }
 
 impl SegmentMeta {
@@ -52,6 +54,7 @@ impl SegmentMeta {
             time_index,
             transaction_index,
             producer_snapshot,
+            epochs: Some(builder.create_vector(&encode_epochs(&self.epochs))),
         };
         let table = format::SegmentMeta::create(&mut builder, &arguments);
         builder.finish(table, None);
@@ -83,6 +86,7 @@ impl SegmentMeta {
             indexes: [offsets, times],
             aborted: AbortedTransaction::parse_index(&aborted).ok_or(DAMAGED)?,
             producer_snapshot,
+            epochs: decode_epochs(table.epochs().into_iter().flatten()),
         };
         let fits = (meta.base_offset, meta.bytes) == (segment.name.base_offset, segment.bytes)
             && (segment.end_offset.get()..NUMBERS_BELOW as i64).contains(&meta.end_offset.get())
@@ -108,7 +112,7 @@ impl SegmentMeta {
         bytes: &[u8],
         name: SegmentName,
         now: Timestamp,
-    ) -> Option<RemoteSegment> {
+    ) -> Option<(RemoteSegment, LeaderEpochs)> {
         let body = envelope::open(MAGIC, bytes).ok()?;
         let table = flatbuffers::root::<format::SegmentMeta<'_>>(body).ok()?;
         let (entries, _) = table.time_index()?.bytes().as_chunks::<TIME_ENTRY_BYTES>();
@@ -125,7 +129,8 @@ impl SegmentMeta {
             uploaded_at: now,
         };
         let fits = name.base_offset < segment.end_offset && segment.bytes < SEGMENT_BYTES_BELOW;
-        (fits && Self::decode(bytes, &segment).is_ok()).then_some(segment)
+        fits.then_some(())?;
+        Some((segment, Self::decode(bytes, &segment).ok()?.epochs))
     }
 
     /// Decodes the result of reading the object `key`.

@@ -1,6 +1,7 @@
 //! Tiered storage: the objects in the bucket, and the state machines that upload, read and delete
 //! them. Requests to the bucket are data. `docs/tiered-storage.md` has the invariants.
 
+mod adoption;
 mod backup;
 mod bucket;
 mod comparison;

@@ -336,6 +336,7 @@ mod tests {
                 indexes: indexer.finish(Offset::ZERO, end_offset, Position::new(bytes)),
                 aborted: Vec::new(),
                 producer_snapshot: Vec::new(),
+                epochs: Default::default(),
             };
             Self { reader: RemoteReader::default(), batch, meta: meta.encode(), meta_gets: 0 }
         }

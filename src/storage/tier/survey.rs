@@ -7,6 +7,7 @@ use super::{
     BucketDone, BucketError, BucketOp, Manifest, ObjectStore, PageName, PartitionKeys,
     RemoteSegment, SegmentMeta, SegmentName, perform,
 };
+use crate::log::LeaderEpochs;
 use crate::planted::{Bug, planted};
 use crate::types::{LeaderEpoch, Offset, Timestamp};
 
@@ -15,6 +16,8 @@ use crate::types::{LeaderEpoch, Offset, Timestamp};
 pub struct FolderSurvey {
     unread: Vec<SegmentName>,
     pub complete: Vec<RemoteSegment>,
+    /// The epochs of their records.
+    pub(super) epochs: BTreeMap<SegmentName, LeaderEpochs>,
     /// Segments that lack an object or have unreadable metadata. Their end offsets are unknown.
     pub incomplete: Vec<SegmentName>,
     pub(super) unnamed_pages: BTreeSet<PageName>,
@@ -119,7 +122,10 @@ impl FolderSurvey {
         let name = self.unread.pop().expect("a request was made");
         let BucketDone::Object(Some((bytes, _))) = done else { return self.incomplete.push(name) };
         match SegmentMeta::describe(&bytes, name, now) {
-            Some(segment) => self.complete.push(segment),
+            Some((segment, epochs)) => {
+                self.complete.push(segment);
+                self.epochs.insert(name, epochs);
+            }
             None => self.incomplete.push(name),
         }
     }

@@ -118,9 +118,10 @@ impl<'a> GrowingObject<'a> {
             indexes: self.indexer.finish(name.base_offset, end_offset, Position::new(bytes)),
             aborted: order.aborted.clone(),
             producer_snapshot,
+            epochs: self.epochs,
         };
         store.put(&order.keys.segment(name)[1], meta.encode(), Precondition::None)?;
-        Ok((self.segment, self.epochs))
+        Ok((self.segment, meta.epochs))
     }
 }
 

@@ -31,14 +31,17 @@ pub enum EndStep {
 #[derive(Debug)]
 pub struct EndLookup {
     keys: PartitionKeys,
+    /// As in [`TierFacts`](super::TierFacts).
+    incarnation: u64,
+    activation: u64,
     /// Known once the manifest is read: its last segment and its leader epoch.
     last: Option<(RemoteSegment, LeaderEpoch)>,
 }
 
 impl EndLookup {
-    pub fn begin(keys: PartitionKeys) -> (Self, BucketOp) {
+    pub fn begin(keys: PartitionKeys, incarnation: u64, activation: u64) -> (Self, BucketOp) {
         let op = ManifestTask::ReadRoot(1).on(&keys);
-        (Self { keys, last: None }, op)
+        (Self { keys, incarnation, activation, last: None }, op)
     }
 
     pub fn completed(&mut self, result: BucketResult, now: Now) -> EndStep {
@@ -70,6 +73,9 @@ impl EndLookup {
             Err(error) => return EndStep::Done(Err(error.to_string())),
         };
         let ManifestDone::Read(Some((root, _))) = done else { return EndStep::Done(Ok(None)) };
+        if root.has_ended(self.incarnation, self.activation) {
+            return EndStep::Done(Ok(None));
+        }
         let Manifest { segments, end, leader_epoch, is_closed, .. } = root;
         let Some(last) = segments.last().filter(|last| last.end_offset == end) else {
             let end =

@@ -353,6 +353,25 @@ fn a_partition_that_lost_its_disk_continues_after_its_uploaded_records() {
 }
 
 #[test]
+fn groups_go_back_to_the_uploaded_end_of_a_partition_that_lost_its_disk() {
+    let mut it = Tiered::start(MEBIBYTE);
+    it.write(2048);
+    it.upload_all();
+    it.write(2048);
+    let groups = [["--group", "g"], ["--share-group", "s"]];
+    for group in groups {
+        it.assert_reads_from(0, &[&group[..], &["--from", "beginning", "-n", "4"]].concat());
+    }
+    it.lose_disk();
+    it.written.truncate(2048);
+    it.write(5 * 1024);
+    for group in groups {
+        let first = it.node.run(&[&["consume", "t", "-n", "1"][..], &group].concat());
+        assert_eq!(String::from_utf8(first).unwrap().trim().parse(), Ok(2), "{group:?}");
+    }
+}
+
+#[test]
 fn uploaded_transactions_keep_their_outcomes_when_their_markers_are_lost() {
     let mut it = Tiered::start(MEBIBYTE);
     it.abandon_transaction("a", 300);

@@ -54,6 +54,7 @@ const OWN: &[&str] = &[
     "remote.log.storage.encryption",
     "remote.log.storage.encryption.kms.key.id",
     "remote.log.storage.endpoint",
+    "remote.log.storage.host.id",
     "remote.log.storage.instance.credentials.enable",
     "remote.log.storage.proxy",
     "remote.log.storage.region",

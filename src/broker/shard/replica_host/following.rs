@@ -233,12 +233,14 @@ impl FetcherHost<'_> {
     /// Whether a tiered replica first has to learn if the leader can compare its last records. If
     /// not, it needs the producers from the bucket. Meanwhile it must not fetch, or the high watermark
     /// would wait for it. A lookup also makes the leader claim the manifest.
+    ///
+    /// A replica that its image calls electable is no exception, since that image may be old.
     #[cold]
     fn looks_before_fetching(&self, id: TopicPartition, slot: u32) -> bool {
         let log = self.log(slot);
         self.service.partition(slot).settings.tiering.is_on()
             && log.is_unconfirmed(log.end)
-            && !self.is_electable(id)
+            && !self.successions.contains(id)
             && !self.fetcher.has_fetched(id)
     }
 
@@ -453,8 +455,6 @@ impl FetcherHost<'_> {
         match self.service.partition(slot).settings.tiering.is_on() {
             // An elected replica has all committed records, and needs their producers.
             _ if !is_unconfirmed || self.successions.contains(id) => return false,
-            // An electable replica has all committed records, so these are the uploaded ones.
-            true if self.is_electable(id) => return false,
             // The leader's start has moved since the lookup.
             true => self.fetcher.start_over(id),
             false => self.repair(id, slot, LogRepair::BeginAnew(end)),

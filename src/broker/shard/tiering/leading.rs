@@ -33,6 +33,8 @@ pub(super) struct HostedLeader {
     is_unclean: bool,
     /// The markers of the transactions that are open where the log was begun anew.
     pub(super) lost_markers: Vec<Marker>,
+    /// No report of a cut is sent before this time.
+    pub(super) report_due: Instant,
     /// Its entry in the schedule.
     due: Option<Instant>,
     /// The questions that wait for the manifest.
@@ -126,6 +128,7 @@ impl TieringHost<'_> {
             checking_until,
             is_unclean: may_lack_records && self.view.cluster.is_member,
             lost_markers: Vec::new(),
+            report_due: self.now.instant,
             due: None,
             parked,
         };
@@ -179,7 +182,7 @@ impl TieringHost<'_> {
         input: impl FnOnce(&mut TierLeader, &TierFacts<'_>) -> T,
     ) -> T {
         let (may_change, is_read_only) = (self.may_change_bucket(), self.is_read_only());
-        let new_folder = !self.tiering.doubts_prefix();
+        let (new_folder, image) = (!self.tiering.doubts_prefix(), &self.view.image);
         let (tiering, store) = (&mut *self.tiering, self.service.store());
         let hosted = tiering.leaders.get_mut(&id).expect("it is hosted");
         let topic = &self.view.topics.by_id(id.topic).expect("it is led").settings;
@@ -197,17 +200,18 @@ impl TieringHost<'_> {
                 age_max: total.retention.filter(|_| expires),
                 bytes_max: total.retention_bytes.filter(|_| expires),
             },
-            page_entries: self
-                .view
-                .image
-                .bucket_has_format_11()
-                .then_some(self.settings.page_entries),
+            page_entries: image.bucket_has_format_11().then_some(self.settings.page_entries),
             is_held: hosted.held_until.is_some(),
             may_write: may_change && store.has_session(self.now.instant) && !trust.is_replaced(),
             is_read_only,
             may_upload: tiering.uploads < UPLOADS_MAX,
             is_starting: trust.is_starting(),
             incarnation: tiering.ownership.incarnation(),
+            is_outrun: tiering.ownership.is_outrun(),
+            activation: image.activation(id.topic),
+            has_untiered_replicas: image.partition(id).is_some_and(|it| it.replicas.len() > 1)
+                && image.is_newly_tiered(id),
+            last_cut: image.log_cuts(id).last().map(|cut| cut.epoch),
             permits: TierPermits {
                 cut: accepts_loss || hosted.is_unclean,
                 hole: accepts_loss,
@@ -227,13 +231,14 @@ impl TieringHost<'_> {
         let is_new = self.recall_untiered_start(id, slot);
         let step = self.with_leader((id, slot), TierLeader::next);
         self.note_findings(id);
+        let report_at = self.report_refill(id, slot);
         let (is_owner, is_foreign) =
             (self.is_owner(), !self.tiering.ownership.has_no_other_owner());
         let hosted = self.tiering.leaders.get_mut(&id).expect("it is hosted");
         let (machine, parked) = (&mut hosted.machine, core::mem::take(&mut hosted.parked));
         let (mut problems, start) =
             (machine.take_problems(), machine.claimed_manifest().map(|it| it.start));
-        let deadlines = [machine.deadline(), hosted.held_until, hosted.checking_until];
+        let deadlines = [machine.deadline(), hosted.held_until, hosted.checking_until, report_at];
         let due = deadlines.into_iter().flatten().min();
         // The remedy of a conflict changes the manifest, so it is not for another cluster's prefix.
         problems.retain(|_| !is_foreign || machine.conflict().is_none());

@@ -7,8 +7,8 @@ use super::{Recipient, TieringHost};
 use crate::config::{BucketLocation, TierMode, asks_for_tiering};
 use crate::controller::BucketSwap;
 use crate::metadata::{
-    BUCKET_FULL, BUCKET_MATCHED, BUCKET_OWNER, BUCKET_PLACE, FORMAT_11_LEVEL, Image,
-    MILLSTREAM_REPLICATION, NO_LEADER,
+    BUCKET_FULL, BUCKET_MATCHED, BUCKET_OWNER, BUCKET_PLACE, BUCKET_REPLACED, FORMAT_11_LEVEL,
+    Image, MILLSTREAM_REPLICATION, NO_LEADER,
 };
 use crate::record::crc32c;
 use crate::tier::{
@@ -38,6 +38,8 @@ pub(super) struct Ownership {
     logs_match: bool,
     has_full_broker: bool,
     is_elsewhere: bool,
+    /// Set if the metadata says that this incarnation is replaced.
+    was_replaced: bool,
     /// Set while leaders may have skipped work for lack of a permission.
     has_held_leaders: bool,
     /// The doubt that needs an operator, with its remedy.
@@ -69,8 +71,13 @@ impl Ownership {
         self.watch.as_ref()?.is_foreign()
     }
 
-    pub(super) fn is_replaced(&self) -> bool {
+    fn is_replaced(&self) -> bool {
         self.watch.as_ref().and_then(OwnerWatch::doubt) == Some(&OwnerDoubt::Replaced)
+    }
+
+    /// See [`OwnerWatch::is_outrun`].
+    pub(super) fn is_outrun(&self) -> bool {
+        self.watch.as_ref().is_some_and(OwnerWatch::is_outrun)
     }
 
     /// 0 while a broker of format 10 keeps the cluster from having a stamp.
@@ -186,6 +193,9 @@ impl TieringHost<'_> {
         own.has_full_broker = own.keeper.is_some() && has_full_broker(image);
         own.is_elsewhere = own.has_claimed()
             && is_elsewhere(image, self.view.identity.node, self.view.identity.place);
+        let was_replaced =
+            image.bucket_setting(BUCKET_REPLACED) == Some(&own.incarnation().to_string());
+        let is_news = core::mem::replace(&mut own.was_replaced, was_replaced) != was_replaced;
         let is_tiered = |id: &Uuid| topics.by_id(*id).is_some_and(|it| it.tiering != TierMode::Off);
         if own.watch.is_none() && (own.stamps.is_some() || changed.iter().any(is_tiered)) {
             own.keeper = (self.view.shard == ShardId::FIRST)
@@ -194,6 +204,28 @@ impl TieringHost<'_> {
             self.tiering.ownership.watch = Some(OwnerWatch::new(&self.owner_facts()));
         }
         self.run_ownership();
+        if is_news {
+            self.run_checks();
+        }
+    }
+
+    /// Whether producers are refused. The stored verdict holds until this shard owns the bucket.
+    pub(super) fn is_replaced(&self) -> bool {
+        let (own, trust) = (&self.tiering.ownership, &self.tiering.trust);
+        trust.is_replaced() || own.is_replaced() || (own.was_replaced && !self.is_owner())
+    }
+
+    /// Keeps the bucket's verdict in the metadata, for a start while the bucket is away.
+    fn store_replacement(&mut self) {
+        let (own, trust) = (&self.tiering.ownership, &self.tiering.trust);
+        let value = match trust.is_replaced() || own.is_replaced() {
+            true if !own.was_replaced && own.stamps.is_some() => own.incarnation().to_string(),
+            false if own.was_replaced && self.is_owner() && trust.has_passed_fence() => {
+                String::new()
+            }
+            _ => return,
+        };
+        self.swap(BUCKET_REPLACED.to_owned(), value);
     }
 
     pub(super) fn run_ownership(&mut self) {
@@ -214,13 +246,23 @@ impl TieringHost<'_> {
         self.tiering.ownership.has_held_leaders |= !self.may_change_bucket();
         let (facts, own) = (self.owner_facts(), &mut self.tiering.ownership);
         let watch = own.watch.as_mut().expect("it has asked");
+        let (is_read, was_outrun) = (result.is_ok(), watch.is_outrun());
         watch.completed(result, &facts);
+        let has_fallen_behind = watch.is_outrun() && !was_outrun;
         let founding = own.keeper.as_ref().filter(|_| !watch.is_owner(&facts));
         let stranded = watch.is_stranded(&facts).then_some(&OwnerDoubt::Elsewhere);
-        let doubt = watch.doubt().or(founding.and_then(OwnerKeeper::doubt)).or(stranded);
+        let stored =
+            (own.was_replaced && !watch.has_no_other_owner()).then_some(&OwnerDoubt::Replaced);
+        let doubt = watch.doubt().or(founding.and_then(OwnerKeeper::doubt)).or(stranded).or(stored);
         let doubt = doubt.zip(own.stamps).map(|(it, own)| it.describe(facts.keys, own.current));
         own.obstacle = doubt.or_else(|| watch.lacks_renewal().then(|| UNRENEWED.to_owned()));
         own.obstacle.iter().for_each(|it| self.effects.log(Event::BucketProblem(it.clone())));
+        if is_read && self.view.shard == ShardId::FIRST {
+            self.store_replacement();
+        }
+        if has_fallen_behind {
+            self.wake_leaders();
+        }
         self.report_matching_logs();
         self.run_ownership();
         self.run_checks();

@@ -4,13 +4,16 @@
 use core::time::Duration;
 
 use super::{Recipient, TieringHost};
-use crate::tier::{BucketResult, EndLookup, EndStep, UploadedEnd};
+use crate::metadata::{RefillReport, refill_name};
+use crate::tier::{BucketResult, EndLookup, EndStep, TierConflict, UploadedEnd};
 use crate::trace::Event;
 use crate::types::{Instant, LeaderEpoch, NodeId, TopicPartition};
 
 /// A follower that can copy the leader's local log instead waits this many times
 /// `remote.fetch.max.wait.ms`.
 const FETCH_WAITS: u32 = 10;
+/// A request to the controller may be dropped, and groups wait for it.
+const REPORT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The lookup has failed or timed out.
 #[derive(Debug)]
@@ -42,7 +45,8 @@ impl TieringHost<'_> {
         if self.tiering.restarts.get(&id).is_some_and(|it| it.followed == followed) {
             return;
         }
-        let (lookup, op) = EndLookup::begin(self.keys().partition(id));
+        let (keys, activation) = (self.keys().partition(id), self.view.image.activation(id.topic));
+        let (lookup, op) = EndLookup::begin(keys, self.tiering.ownership.incarnation(), activation);
         let wait = match followed {
             Some(_) => FETCH_WAITS * self.settings.fetch_wait_max,
             None => self.settings.lookup_wait_max,
@@ -175,6 +179,27 @@ impl TieringHost<'_> {
             Some(end) => self.restart_log(id, slot, end),
             None => _ = self.roles().truncated(now, id),
         }
+    }
+
+    /// Tells the controller where a log continues that has lost local records, once that is final.
+    /// Returns when to look again. See [`BUCKET_REFILL`](crate::metadata::BUCKET_REFILL).
+    pub(super) fn report_refill(&mut self, id: TopicPartition, slot: u32) -> Option<Instant> {
+        let hosted = self.tiering.leaders.get_mut(&id).filter(|it| it.held_until.is_none())?;
+        let (epoch, partition) = (self.view.image.refill_epoch(id)?, self.service.partition(slot));
+        let (machine, end) = (&hosted.machine, partition.end().offset);
+        let first_new = partition.epochs.entries().iter().find(|entry| entry.0 >= epoch);
+        let offset = first_new.map_or(end, |entry| entry.1);
+        // Until its first append, a log that lacks uploaded records may still begin after them.
+        let has_them = (machine.has_compared() || machine.matches_manifest())
+            && !matches!(machine.conflict(), Some(TierConflict::Behind { .. }));
+        (has_them || offset < end || !partition.settings.tiering.is_on()).then_some(())?;
+        if hosted.report_due > self.now.instant {
+            return Some(hosted.report_due);
+        }
+        let due = self.now.instant.after(REPORT_PAUSE);
+        hosted.report_due = due;
+        self.swap(refill_name(id), RefillReport { offset, at: self.now.timestamp }.to_string());
+        Some(due)
     }
 
     fn restart_log(&mut self, id: TopicPartition, slot: u32, end: UploadedEnd) {

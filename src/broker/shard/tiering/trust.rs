@@ -118,10 +118,11 @@ impl TieringHost<'_> {
         if let Some(op) = self.tiering.trust.fence.next(keys, now) {
             self.ask_bucket(Recipient::Fence, op);
         }
+        let is_replaced = self.is_replaced();
         let Tiering { trust, ownership, .. } = &mut *self.tiering;
         let has_looked = trust.fence.has_looked() && ownership.has_looked();
         trust.starting_until.take_if(|it| *it <= now || (has_looked && trust.checking.is_empty()));
-        self.service.store_mut().bar_all(match trust.is_replaced() || ownership.is_replaced() {
+        self.service.store_mut().bar_all(match is_replaced {
             true => Some(AppendBarrier::Replaced),
             false => (trust.is_starting() && !has_looked).then_some(AppendBarrier::Checking),
         });

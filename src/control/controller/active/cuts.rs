@@ -2,7 +2,8 @@
 //! new ones. See [`LogCut`](crate::metadata::LogCut).
 //!
 //! A cut is noted only for a partition without a leader, and no later than its election. Share
-//! coordinators rely on both to tell whether their image may lack a cut.
+//! coordinators rely on both to tell whether their image may lack a cut. For a tiered partition the
+//! note may only say that the leader will report the offset.
 
 use super::ActiveController;
 use super::election::PartitionRules;
@@ -27,8 +28,11 @@ impl ActiveController {
         // A tiered only replica continues after the bucket's records, whose end is not known here.
         let is_refilled =
             next.replicas.len() == 1 && asks_for_tiering(&image.topic(id.topic)?.settings);
-        if is_refilled || !is_emptied && !next.is_recovering {
+        if !is_emptied && !next.is_recovering {
             return None;
+        }
+        if is_refilled {
+            return self.cut_record(id, next.leader_epoch, Offset::ZERO);
         }
         let rules = PartitionRules::new(image, image.topic(id.topic)?, self.defaults);
         let when_reported = PartitionState { leader_epoch: before.leader_epoch, ..next.clone() };

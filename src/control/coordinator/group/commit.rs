@@ -14,7 +14,7 @@ use super::{
 };
 use crate::metadata::Image;
 use crate::planted::{Bug, planted};
-use crate::types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
+use crate::types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicPartition, Uuid};
 
 /// Estimated size of an offset record, excluding the group name, topic name and metadata.
 pub(super) const RECORD_BYTES: usize = 64;
@@ -194,6 +194,12 @@ impl Group {
 }
 
 impl Offsets {
+    /// Whether a transaction or a cut of the log may still move the offset.
+    fn may_move(&self, image: &Image, topic: &str, partition: PartitionIndex) -> bool {
+        let id = TopicPartition { topic: current_id(image, topic), partition };
+        self.is_unstable(topic, partition) || image.awaits_cut(id)
+    }
+
     /// The committed offsets of the requested topics.
     pub(super) fn fetch(
         &self,
@@ -204,7 +210,7 @@ impl Offsets {
         let fetched = topics.into_iter().map(|FetchTopic { name, id, partitions }| {
             let wanted = if id == Uuid::ZERO { current_id(image, &name) } else { id };
             let find = |partition| {
-                if require_stable && self.is_unstable(&name, partition) {
+                if require_stable && self.may_move(image, &name, partition) {
                     return unstable(partition);
                 }
                 let committed = self.get(&name, partition);
@@ -232,7 +238,7 @@ impl Offsets {
                 topics.push(FetchedTopic { name: topic.to_owned(), id, partitions: Vec::new() });
             }
             let last = topics.last_mut().expect("pushed above");
-            last.partitions.push(match require_stable && self.is_unstable(topic, partition) {
+            last.partitions.push(match require_stable && self.may_move(image, topic, partition) {
                 true => unstable(partition),
                 false => fetched(partition, Some(&committed.after_cuts(image, topic, partition))),
             });

@@ -7,7 +7,7 @@ use super::entry::ShareEntry;
 use super::request::{DeliveryState, ShareFailure, ShareState, StateBatch};
 use crate::metadata::{Image, LogCut, NO_LEADER, PartitionState};
 use crate::protocol::ErrorCode;
-use crate::types::LeaderEpoch;
+use crate::types::{LeaderEpoch, TopicPartition};
 
 const IMAGE_BEHIND: ShareFailure = ShareFailure::constant(
     ErrorCode::CoordinatorLoadInProgress,
@@ -18,11 +18,12 @@ const IMAGE_BEHIND: ShareFailure = ShareFailure::constant(
 /// partition without a leader can have a cut.
 pub(super) fn check_election_known(
     image: &Image,
-    partition: &PartitionState,
+    (id, partition): (TopicPartition, &PartitionState),
     reader: LeaderEpoch,
 ) -> Result<(), ShareFailure> {
     let known = partition.leader_epoch.get().saturating_add((partition.leader != NO_LEADER).into());
-    if image.is_member && reader.get() > known { Err(IMAGE_BEHIND) } else { Ok(()) }
+    let is_behind = image.is_member && reader.get() > known;
+    if is_behind || image.awaits_cut(id) { Err(IMAGE_BEHIND) } else { Ok(()) }
 }
 
 impl ShareEntry {

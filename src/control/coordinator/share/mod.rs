@@ -217,7 +217,7 @@ impl ShareStates {
                 (Some(ShareEntry::snapshot_after(entry, state, now.timestamp)), None)
             }
             (ShareCall::Read { leader_epoch }, Some(entry)) => {
-                cuts::check_election_known(&self.image, partition, *leader_epoch)?;
+                cuts::check_election_known(&self.image, (key.partition, partition), *leader_epoch)?;
                 if let Some(state) = entry.cut_state(&log_cuts(), *leader_epoch) {
                     let stored = ShareState { leader_epoch: *leader_epoch, ..state.clone() };
                     (

@@ -66,6 +66,8 @@ pub struct CloudSettings {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TieringSettings {
     pub location: BucketLocation,
+    /// Stands for the advertised host in the broker's place.
+    pub host_id: Option<String>,
     pub cache_bytes: u64,
     /// The setting `memory.bytes`, by which the caches of cold reads are sized.
     pub memory_bytes: u64,
@@ -113,6 +115,7 @@ pub(super) fn read(
     };
     Ok(Some(TieringSettings {
         location: location(reader)?,
+        host_id: optional(reader, "remote.log.storage.host.id")?,
         cache_bytes: reader.whole("remote.log.cache.bytes")?,
         memory_bytes: reader.whole("memory.bytes")?,
         interval,

@@ -7,10 +7,9 @@ use super::{
     BACKOFF_MIN, DoomedObjects, HURRIED_BACKOFF_MAX, PendingStep, Standing, TierConflict,
     TierFacts, TierLeader, TierStep,
 };
-use crate::planted::{Bug, planted};
 use crate::tier::pages::ManifestTask;
-use crate::tier::repair::{NO_WRITER, drop_disputed};
-use crate::tier::{BucketError, Manifest, ObjectVersion, RemoteSegment, SegmentName};
+use crate::tier::repair::NO_WRITER;
+use crate::tier::{BucketError, Manifest, ObjectVersion, SegmentName};
 use crate::types::Offset;
 
 impl TierLeader {
@@ -20,11 +19,16 @@ impl TierLeader {
         facts: &TierFacts<'_>,
     ) {
         self.survey = None;
-        let Some((manifest, version)) = read else {
+        let Some((mut manifest, version)) = read else {
             self.give_up_claim();
-            self.standing = Standing::Absent;
+            (self.standing, self.is_doubted) = (Standing::Absent, false);
             return;
         };
+        if manifest.has_ended(facts.incarnation, facts.activation) {
+            // It may have been put back after later uploads, so only the sweep deletes its segments.
+            manifest.restart(manifest.start, true);
+            self.give_up_claim();
+        }
         let is_put_back = self.manifest.as_ref().is_some_and(|it| manifest.number < it.number);
         if is_put_back || manifest.writer == NO_WRITER {
             self.give_up_claim();
@@ -54,6 +58,10 @@ impl TierLeader {
         self.conflict.take_if(|_| is_own);
         self.has_claimed |= is_own;
         self.has_agreed |= is_own;
+        if self.version.as_ref() != Some(&version) || manifest.is_closed {
+            self.is_doubted =
+                self.standing == Standing::Unclaimed && self.may_be_superseded(&manifest, facts);
+        }
         self.agreed_end = is_own.then_some(manifest.end).or(self.agreed_end);
         (self.manifest, self.version) = (Some(manifest), Some(version));
         self.read_at = facts.now.instant;
@@ -116,7 +124,7 @@ impl TierLeader {
 
     /// The first uploaded offset that the log lacks or contradicts. Records that this leader appended
     /// before its first claim cannot be the uploaded ones, even if their epoch is the same.
-    fn divergence(&self, manifest: &Manifest, facts: &TierFacts<'_>) -> Option<Offset> {
+    pub(super) fn divergence(&self, manifest: &Manifest, facts: &TierFacts<'_>) -> Option<Offset> {
         let (start, end) = (facts.partition.log.start_offset(), facts.partition.end().offset);
         let end = if self.has_agreed { end } else { end.min(self.inherited_end.max(start)) };
         manifest.divergence((start, end), &facts.partition.epochs).filter(|_| !manifest.is_closed)
@@ -126,12 +134,20 @@ impl TierLeader {
         let (partition, mut next) = (facts.partition, self.manifest.clone().expect("it is read"));
         let (start, mut notes) = (partition.log.start_offset(), Vec::new());
         let closes = self.must_close || !partition.settings.tiering.is_on();
-        (self.has_looked, self.awaits_permission) = (true, false);
+        self.awaits_permission = false;
         if next.writer == NO_WRITER && !next.is_closed {
             // An operator's hole must not cover local records, which would be deleted as uploaded.
             let uploaded_end = next.segments.last().map_or(next.start, |it| it.end_offset);
             next.end = next.end.min(uploaded_end.max(start));
         }
+        // Producers of a log that diverges wait for the verdict.
+        self.has_looked |= self.divergence(&next, facts).is_none();
+        if !closes
+            && let ControlFlow::Break(step) = self.bring_up_to_date(&mut next, facts, &mut notes)
+        {
+            return step;
+        }
+        self.has_looked = true;
         if let Some(from) = self.divergence(&next, facts) {
             // Records of a later epoch were acknowledged after the last claim, and must stay.
             if facts.is_held && !closes && partition.epochs.latest() <= Some(next.leader_epoch) {
@@ -156,24 +172,8 @@ impl TierLeader {
         if !closes && let ControlFlow::Break(step) = self.compare_records(&next, facts) {
             return step;
         }
-        if closes || (next.is_closed && start <= next.end.max(partition.tier.untiered_start)) {
-            next.restart(start, closes);
-        } else if next.end < start {
-            let Some(survey) = &self.survey else { return self.begin_survey() };
-            // An earlier leader's segment may have to replace all those of the root.
-            let needs_pages = |it: &RemoteSegment| {
-                it.end_offset > next.end && next.cut_needs_pages(it.name.base_offset)
-            };
-            let superseded = next.superseded_from(&survey.complete, start, &partition.epochs);
-            if survey.complete.iter().any(needs_pages)
-                || superseded.is_some_and(|from| next.cut_needs_pages(from))
-            {
-                return self.ask(PendingStep::Read, ManifestTask::ReadWhole.on(&self.keys));
-            }
-            if let Err(conflict) = reach_local_log(&mut next, &survey.complete, facts, &mut notes) {
-                self.refuse(conflict, facts);
-                return None;
-            }
+        if closes {
+            next.restart(start, true);
         }
         (self.conflict, self.has_matched) = (None, true);
         self.may_claim(facts).then_some(())?;
@@ -183,7 +183,7 @@ impl TierLeader {
     }
 
     /// Whether the bucket may be changed now. If not, sets the time of the next attempt.
-    fn may_claim(&mut self, facts: &TierFacts<'_>) -> bool {
+    pub(super) fn may_claim(&mut self, facts: &TierFacts<'_>) -> bool {
         let now = facts.now.instant;
         if now < self.quiet_until || facts.is_starting {
             self.due = self.quiet_until.max(now.after(BACKOFF_MIN));
@@ -191,55 +191,4 @@ impl TierLeader {
         }
         facts.may_write && (self.version.is_some() || facts.permits.new_folder)
     }
-}
-
-/// Extends a manifest that ends before the local log, as an earlier version does.
-fn reach_local_log(
-    next: &mut Manifest,
-    unnamed: &[RemoteSegment],
-    facts: &TierFacts<'_>,
-    notes: &mut Vec<String>,
-) -> Result<(), TierConflict> {
-    let start = facts.partition.log.start_offset();
-    let (epochs, may_be_cut) = (&facts.partition.epochs, facts.permits.cut);
-    let knows_cuts = !(may_be_cut && next.is_closed);
-    let mut count = 0;
-    if next.is_closed {
-        let later = unnamed.iter().filter(|it| it.end_offset > next.end);
-        let first = later.map(|it| it.name.base_offset.max(next.end)).fold(start, Offset::min);
-        next.restart(first, false);
-    } else {
-        count += next.adopt_later_history(unnamed, start, epochs);
-    }
-    if planted(Bug::TrustOldManifest) {
-        next.end = start;
-    }
-    // Before tiering was turned on, each replica applied retention by itself.
-    let was_untiered = start <= facts.partition.tier.untiered_start;
-    let may_skip = facts.permits.hole || was_untiered;
-    let mut unnamed = if may_be_cut { next.uncut(unnamed, epochs) } else { unnamed.to_vec() };
-    count += next.adopt(&unnamed, Some(start));
-    // A leader that had the records itself may have claimed the earlier version. The uploads of the
-    // leaders before it are committed records too, unless the log was cut since.
-    if !was_untiered && knows_cuts && next.set_aside.is_empty() {
-        if may_be_cut {
-            drop_disputed(&mut unnamed, epochs);
-        }
-        count += next.adopt_from_earlier_leaders(&unnamed, start, epochs.epoch_at(start));
-        if !may_be_cut {
-            count += next.bridge_gaps(&unnamed, start);
-        }
-    }
-    if count > 0 {
-        notes.push(format!("the manifest was out of date: adopted {count} segment(s) after it"));
-    }
-    let from = core::mem::replace(&mut next.end, start);
-    if from < start {
-        may_skip.then_some(()).ok_or(TierConflict::Hole { from, end: start })?;
-        notes.push(format!(
-            "the offsets from {from} to {start} are neither uploaded nor in the leader's log, so \
-             consumers skip them"
-        ));
-    }
-    Ok(())
 }

@@ -3,7 +3,7 @@
 //! Within one incarnation of the owner, equal leader epochs prove that. An old disk or a copy has used
 //! the same epochs for other records, but it becomes the owner only by a claim, which begins an
 //! incarnation. So each claim of a manifest names its incarnation, and the first leader of another one
-//! compares the records themselves.
+//! compares the records themselves. So does a leader that may be on an old disk, to stop its producers.
 
 use core::ops::ControlFlow::{self, Break, Continue};
 
@@ -19,6 +19,19 @@ pub(super) fn writer_in(incarnation: u64, writer: u64) -> u64 {
     (incarnation & INCARNATION_BITS) | (writer & !INCARNATION_BITS)
 }
 
+impl Manifest {
+    /// Whether a leader of this incarnation of the owner has claimed it.
+    pub(super) fn is_of(&self, incarnation: u64) -> bool {
+        self.writer != NO_WRITER && self.writer == writer_in(incarnation, self.writer)
+    }
+
+    /// Whether tiering was turned off since it was written, which has deleted its records. Another
+    /// incarnation's metadata may have counted differently, so its manifest proves nothing.
+    pub(in crate::tier) fn has_ended(&self, incarnation: u64, activation: u64) -> bool {
+        self.is_of(incarnation) && (1..activation).contains(&self.activation)
+    }
+}
+
 impl TierLeader {
     /// Continues if a claim of `manifest` lets no local record pass for an uploaded one that differs.
     pub(super) fn compare_records(
@@ -26,8 +39,8 @@ impl TierLeader {
         manifest: &Manifest,
         facts: &TierFacts<'_>,
     ) -> ControlFlow<Option<TierStep>> {
-        let (log, writer) = (&facts.partition.log, manifest.writer);
-        let is_known = writer != NO_WRITER && writer == writer_in(facts.incarnation, writer);
+        let log = &facts.partition.log;
+        let is_known = manifest.is_of(facts.incarnation) && !facts.is_outrun;
         let (from, end) = (log.start_offset().max(manifest.start), manifest.end);
         let last = manifest.segments.last().filter(|last| !is_known && last.end_offset > from);
         let Some(&uploaded) = last else { return Continue(()) };

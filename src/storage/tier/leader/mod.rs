@@ -9,6 +9,7 @@ mod conflict;
 pub(super) mod leftovers;
 mod lineage;
 mod markers;
+mod outdated;
 mod read_only;
 mod upkeep;
 mod writing;
@@ -60,6 +61,14 @@ pub struct TierFacts<'a> {
     pub permits: TierPermits,
     /// The incarnation of this cluster's stamp; 0 while it has none.
     pub incarnation: u64,
+    /// Set if the bucket's stamp is newer than this cluster's, as it is for a disk from a backup.
+    pub is_outrun: bool,
+    /// Counts the times that the topic has been tiered, from 1 on.
+    pub activation: u64,
+    /// Set until the first upload of a partition that had several replicas when it became tiered.
+    pub has_untiered_replicas: bool,
+    /// The epoch of the last leader that has continued a shortened log.
+    pub last_cut: Option<LeaderEpoch>,
 }
 
 /// The changes that a leader may make without an operator.
@@ -112,6 +121,7 @@ enum PendingStep {
     CheckFolder,
     Compare(RemoteSegment),
     Write(Box<Manifest>),
+    WriteUnclaimed,
     FindAborted(Box<SegmentUpload>),
     Upload,
     FindOutcomes(RemoteSegment),
@@ -137,6 +147,8 @@ pub struct TierLeader {
     has_matched: bool,
     /// Set while a held log is known to lack uploaded records, and may not be replaced yet.
     awaits_permission: bool,
+    /// Set while the folder may have a later history than the manifest, which is then not read by.
+    is_doubted: bool,
     /// Set once an upload has begun.
     has_uploaded: bool,
     /// The log end offset before this leader's first append.
@@ -202,6 +214,7 @@ impl TierLeader {
             has_looked: false,
             has_matched: false,
             awaits_permission: false,
+            is_doubted: false,
             has_uploaded: false,
             inherited_end: log_end,
             agreed_end: None,
@@ -234,10 +247,9 @@ impl TierLeader {
         &self.keys
     }
 
-    /// The manifest to read by. `None` until it is known, and while it is about to be replaced by an
-    /// empty one.
+    /// The manifest to read by. `None` until it is known, and while it is about to be replaced.
     pub fn manifest(&self) -> Option<&Manifest> {
-        self.manifest.as_ref().filter(|it| !it.is_closed && !self.must_close)
+        self.manifest.as_ref().filter(|it| !it.is_closed && !self.must_close && !self.is_doubted)
     }
 
     /// The manifest, once it is known to agree with this leader's log.
@@ -339,6 +351,9 @@ impl TierLeader {
     /// The next step, if one is due.
     pub fn next(&mut self, facts: &TierFacts<'_>) -> Option<TierStep> {
         let now = facts.now.instant;
+        // Tiering may have been turned off and on again between two images.
+        let has_ended = |it: &Manifest| it.has_ended(facts.incarnation, facts.activation);
+        self.must_close |= !facts.is_read_only && self.manifest.as_ref().is_some_and(has_ended);
         self.note_waiting(facts);
         self.deadline().filter(|due| *due <= now)?;
         let half = facts.settings.interval / 2;
@@ -408,12 +423,12 @@ impl TierLeader {
                 | PendingStep::ListUnnamed
                 | PendingStep::ReadUnnamed
         );
-        let is_write = matches!(step, PendingStep::Write(_));
+        let is_write = matches!(step, PendingStep::Write(_) | PendingStep::WriteUnclaimed);
         let is_survey = matches!(step, PendingStep::ListUnnamed);
         let doing = match step {
             PendingStep::Read | PendingStep::CheckFolder => "read the manifest",
             PendingStep::Compare(_) => "compare the uploaded records with the log",
-            PendingStep::Write(_) => "write the manifest",
+            PendingStep::Write(_) | PendingStep::WriteUnclaimed => "write the manifest",
             PendingStep::FindAborted(_) | PendingStep::Upload => "upload a segment",
             PendingStep::FindOutcomes(_) => "end the uploaded transactions",
             PendingStep::ListUnnamed | PendingStep::ReadUnnamed => "look for unnamed segments",
@@ -431,6 +446,7 @@ impl TierLeader {
             return;
         };
         self.has_looked = true;
+        self.awaits_permission &= !self.is_doubted;
         // A claim needs its survey, but a sweep must not hold up uploads.
         self.survey.take_if(|_| self.standing == Standing::Claimed);
         // The survey of a flat manifest also finds out that it has changed.
@@ -487,6 +503,9 @@ impl TierLeader {
                 let root = Manifest::clone(&sent);
                 let written = WrittenManifest { root, version, release: None, is_rebuilt: false };
                 self.written(&sent, written, facts.now.instant);
+            }
+            (PendingStep::WriteUnclaimed, BucketDone::Written(_)) => {
+                (self.standing, self.survey) = (Standing::Unread, None);
             }
             (PendingStep::Compare(segment), BucketDone::Compared(likeness)) => {
                 self.compared = Some((segment, likeness));

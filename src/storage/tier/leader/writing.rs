@@ -32,6 +32,10 @@ impl TierLeader {
         self.survey = None;
         (next.number, next.leader_epoch, next.writer) =
             (next.number + 1, self.leader_epoch, self.writer);
+        next.activation = facts.activation;
+        if facts.has_untiered_replicas {
+            next.untiered_end = Some(facts.partition.end().offset);
+        }
         let may_touch_pages = self.may_touch_pages(&next, facts);
         let write = ManifestWrite {
             next: next.clone(),
@@ -79,18 +83,24 @@ impl TierLeader {
             None => {}
         }
         if is_rebuilt {
-            self.problems.push(format!(
-                "a page of the manifest in {folder} was missing or damaged, and was rebuilt from \
-                 the folder's segments"
-            ));
+            self.note_rebuild();
             // The new pages may name another copy of a segment than the old ones did.
             self.doomed = DoomedObjects::default();
             self.leftovers.forget();
         }
         (self.has_agreed, self.agreed_end, self.read_at) = (true, Some(root.end), now);
         self.must_close &= !root.is_closed;
+        self.is_doubted = false;
         (self.manifest, self.version) = (Some(root), Some(version));
         (self.standing, self.has_claimed) = (Standing::Claimed, true);
+    }
+
+    pub(super) fn note_rebuild(&mut self) {
+        self.problems.push(format!(
+            "a page of the manifest in {} was missing or damaged, and was rebuilt from the folder's \
+             segments",
+            self.keys.folder()
+        ));
     }
 
     /// If the request fails, the next sweep finds its objects again.

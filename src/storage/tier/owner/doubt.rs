@@ -45,7 +45,8 @@ impl OwnerDoubt {
                 .to_owned(),
             Self::Elsewhere => "this broker has another data directory or advertised address than \
                 the owner of the bucket had, and no broker of the owner vouches for it: it is a \
-                copy, or it has moved"
+                copy, or it has moved. If its host changes at each start, set \
+                remote.log.storage.host.id"
                 .to_owned(),
             Self::OlderBucket => "the bucket is older than this cluster's metadata: \
                 remote.log.storage.url names an outdated copy of it"

@@ -28,6 +28,12 @@ impl BrokerPlace {
         Self { born, inode, path, host, port: advertised.port.into() }
     }
 
+    /// The place of a broker that has a lasting name, because its advertised host changes.
+    #[must_use]
+    pub fn on_host(self, id: &str) -> Self {
+        Self { host: crc32c(id.as_bytes()).into(), ..self }
+    }
+
     /// Whether this is the broker that ran at `earlier`. It may have a new path or a new port.
     pub fn continues(self, earlier: Self) -> bool {
         // Some file systems number their inodes anew at each mount.

@@ -306,4 +306,7 @@ fn a_place_is_a_directory_at_an_address() {
     }
     let local = place(5, 7, "/data", "localhost", 9092);
     assert!(earlier.continues(local) && !local.continues(earlier));
+    let named = |born, host, id| place(born, 7, "/data", host, 9092).on_host(id);
+    let starts = [named(5, "b", "x"), named(5, "a", "y"), named(6, "a", "x")];
+    assert_eq!(starts.map(|now| now.continues(named(5, "a", "x"))), [true, false, false]);
 }

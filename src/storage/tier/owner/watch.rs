@@ -120,6 +120,11 @@ impl OwnerWatch {
         (is_own || !is_unknown).then_some(!is_own)
     }
 
+    /// Whether the bucket's stamp is newer than the metadata's, and no renewal explains that as a lag.
+    pub fn is_outrun(&self) -> bool {
+        self.doubt == Some(OwnerDoubt::Behind) || (self.ahead.is_some() && !self.is_renewed())
+    }
+
     /// Whether a renewal that began after the start has reached the bucket.
     pub fn is_renewed(&self) -> bool {
         self.written_counter > self.inherited_counter
@@ -203,7 +208,13 @@ impl OwnerWatch {
                 (self.ahead, self.unowned_at) = (Some(first), None);
                 if sighting.at.since(first.at) >= silence_of_stopped(facts.period()) + facts.lag_max
                 {
-                    self.refuse(OwnerDoubt::Behind);
+                    // A copy with the same stamps has taken a claim up, and has renewed it.
+                    let is_taken = sighting.stamp.zip(facts.stamps).is_some_and(|(stamp, own)| {
+                        own.previous.is_some()
+                            && !stamp.has_incarnation_of(own.current)
+                            && stamp != own.current.claimed()
+                    });
+                    self.refuse(if is_taken { OwnerDoubt::Replaced } else { OwnerDoubt::Behind });
                 }
             }
             Judgement::Doubted(doubt) => self.refuse(doubt),

@@ -25,7 +25,8 @@ pub(super) fn join(
     let survey = FolderSurvey::run(folder.store, folder.keys, &listing, &whole, uploaded_at)?;
     let mut gaps = Vec::new();
     let mut candidates = survey.complete.clone();
-    // A root that was put back cannot have named the uploads of later leaders.
+    // A root that was put back cannot have named the uploads of later leaders. They stay unnamed,
+    // so that its next leader adopts them.
     candidates.retain(|it| it.name.leader_epoch <= whole.leader_epoch);
     for (offsets, largest_timestamp) in &lost {
         let found = chain(&candidates, offsets);
@@ -44,7 +45,7 @@ pub(super) fn join(
         lost.iter().any(|(lost, _)| it.name.base_offset < lost.end && it.end_offset > lost.start)
             && whole.segments_after(it.name.base_offset).first() != Some(*it)
     };
-    let doubtful: Vec<_> = survey.complete.iter().filter(is_doubtful).collect();
+    let doubtful: Vec<_> = candidates.iter().filter(is_doubtful).collect();
     whole.set_aside.extend(doubtful);
     Ok(whole)
 }

@@ -99,9 +99,10 @@ impl Twins {
             indexes: [Vec::new(), [&time.to_be_bytes()[..], &[0, 0, 0, 9]].concat()],
             aborted: Vec::new(),
             producer_snapshot: Vec::new(),
+            epochs: Default::default(),
         };
         self.store.objects.borrow_mut().extend(keys().segment(name).map(|it| (it, meta.encode())));
-        SegmentMeta::describe(&meta.encode(), name, Timestamp::new(0)).unwrap()
+        SegmentMeta::describe(&meta.encode(), name, Timestamp::new(0)).unwrap().0
     }
 
     fn append(&mut self, time: i64) -> &mut Self {
@@ -277,14 +278,14 @@ fn a_missing_or_damaged_page_stops_the_sweep_and_is_rebuilt() {
         }
         let content = PageFolder { store: &it.store, keys: &keys() }.content(&it.root).unwrap();
         let is_doubtful = content.lost.iter().any(|(lost, _)| lost.contains(&Offset::new(20)));
-        it.flat.set_aside.extend(others.iter().filter(|_| is_doubtful));
+        it.flat.set_aside.extend(others[1..].iter().filter(|_| is_doubtful));
         needed += content.lost.len();
         assert_eq!(it.sweep().has_due_garbage(Instant::new(0)), content.lost.is_empty());
         assert_eq!(it.whole(), it.flat);
         it.write(None, true);
         assert_eq!(it.whole(), it.flat);
         let (swept, expected) = (it.sweep(), usize::from(!is_doubtful));
-        assert_eq!((swept.garbage.len(), &swept.unique[..]), (expected, &others[..expected]));
+        assert_eq!((swept.garbage.len(), &swept.unique[..]), (expected, &others[..1]));
     }
     assert!(needed >= 4, "{needed}");
 }

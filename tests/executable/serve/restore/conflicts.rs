@@ -4,6 +4,8 @@
 use std::fs;
 use std::path::PathBuf;
 
+use millstream::tier::Manifest;
+use millstream::types::Offset;
 use millstream_testing::command::{finish, millstream};
 use millstream_testing::folder::{Folder, content};
 use millstream_testing::waiting::eventually;
@@ -79,6 +81,57 @@ fn a_restore_adopts_the_segments_after_an_earlier_manifest() {
     let mut it = with_earlier_manifest();
     it.node = Restore::of(&it).execute(&[]).1;
     it.assert_reads_from(0, &[]);
+}
+
+#[test]
+fn a_lost_log_begins_after_the_segments_that_an_earlier_manifest_lacks() {
+    let mut it = with_earlier_manifest();
+    fs::write(it.node.data().join("t-0/set-aside"), "").unwrap();
+    it.node.restart();
+    upload_one(&mut it);
+    it.assert_reads_from(0, &[]);
+}
+
+/// To this leader, the bucket looks as if another replica had begun the uploads with records that
+/// retention had removed here.
+#[test]
+fn a_log_that_began_later_before_the_topic_was_tiered_is_no_hole() {
+    let mut it = with_earlier_manifest();
+    for suffix in [".log", ".meta"] {
+        it.objects(suffix)[1..].iter().for_each(|object| fs::remove_file(object).unwrap());
+    }
+    let path = it.objects("manifest").remove(0);
+    let manifest = Manifest::decode(&fs::read(&path).unwrap()).unwrap();
+    fs::write(path, Manifest { untiered_end: Some(Offset::new(3)), ..manifest }.encode()).unwrap();
+    it.node.restart();
+    upload_one(&mut it);
+    it.assert_reads_from(3, &["--from", "3"]);
+}
+
+#[test]
+fn tiering_that_goes_off_and_on_while_the_bucket_is_away_deletes_the_earlier_segments() {
+    for start in [2, 3] {
+        let mut it = uploaded(2048);
+        let (deleted, manifest) = (it.objects(".log"), it.objects("manifest").remove(0));
+        let (earlier, away) = (fs::read(&manifest).unwrap(), it.bucket.path().join("away"));
+        fs::rename(root(&it), &away).unwrap();
+        it.set(&["remote.storage.enable=false", "remote.log.delete.on.disable=true"]);
+        (0..2).for_each(|_| it.write(1024));
+        it.node.run(&["topics", "trim", "t", "--before", &start.to_string(), "--execute"]);
+        it.set(&["remote.storage.enable=true"]);
+        it.node.restart();
+        fs::rename(away, root(&it)).unwrap();
+        it.upload_all();
+        it.assert_reads_from(start, &[]);
+        eventually(|| deleted.iter().find(|object| object.exists()), Option::is_none);
+
+        // The manifest of the deleted segments costs no later one.
+        it.node.stop();
+        fs::write(&manifest, earlier).unwrap();
+        it.node.restart();
+        upload_one(&mut it);
+        it.assert_reads_from(start, &[]);
+    }
 }
 
 #[test]
@@ -163,6 +216,8 @@ fn an_old_disk_keeps_the_records_that_it_took_while_the_bucket_was_away() {
     it.node.stop();
     fs::rename(away, root(&it)).unwrap();
     it.node.restart();
+    it.wait_for_log("the disks are from a backup");
+    assert_refuses_writes(&it.node);
     claim(&it);
     it.wait_for_log("the offsets from 1 to 2 in the bucket, so the partition takes no writes");
     run_logged_command(&it);

@@ -10,7 +10,7 @@ use millstream_testing::node::Node;
 use millstream_testing::waiting::eventually;
 
 use super::conflicts::{restart_on, root, upload_one};
-use super::{MEBIBYTE, Tiered, options, start_in, uploaded};
+use super::{MEBIBYTE, Tiered, assert_refuses_writes, options, start_in, uploaded};
 
 fn logged_claim(it: &Tiered, node: &Node) -> Command {
     const COMMAND: &str = "`millstream bucket claim ";
@@ -86,6 +86,30 @@ fn a_copy_of_a_stopped_broker_changes_nothing_until_it_is_claimed() {
     it.node.restart();
     upload_one(&mut it);
     it.assert_reads_from(0, &[]);
+}
+
+#[test]
+fn a_replaced_broker_takes_no_writes_after_a_start_without_the_bucket_until_it_is_claimed() {
+    let mut it = uploaded(1024);
+    it.node.stop();
+    let copy = start_in(it.copy_stopped_disk(), &root(&it));
+    let original = core::mem::replace(&mut it.node, copy);
+    claim(&it);
+    it.node.run(&["topics", "trim", "t", "--before", "1", "--execute"]);
+    it.node.stop();
+    it.node = original;
+    it.node.restart();
+    it.wait_for_log("has replaced this cluster");
+    // The verdict precedes this topic in the journal.
+    it.node.run(&["topics", "create", "later"]);
+    let away = it.bucket.path().join("away");
+    fs::rename(root(&it), &away).unwrap();
+    it.node.restart();
+    assert_refuses_writes(&it.node);
+    fs::rename(away, root(&it)).unwrap();
+    claim(&it);
+    upload_one(&mut it);
+    it.assert_reads_from(1, &[]);
 }
 
 #[test]

@@ -1,0 +1,130 @@
+//! Recognizes a manifest that is out of date, before its records are served or it is claimed.
+//!
+//! An operator may have put an earlier version back, or tiering was turned off and on again while the
+//! bucket was away. A search of the folder is costly, so it precedes a claim only if the manifest does
+//! not lead up to the local log.
+
+use core::ops::ControlFlow::{self, Break, Continue};
+
+use super::{HURRIED_BACKOFF_MAX, PendingStep, TierConflict, TierFacts, TierLeader, TierStep};
+use crate::planted::{Bug, planted};
+use crate::tier::adoption::{Adoption, LocalLog};
+use crate::tier::pages::ManifestTask;
+use crate::tier::repair::NO_WRITER;
+use crate::tier::{BucketOp, FolderSurvey, Manifest, Precondition};
+use crate::types::Offset;
+
+/// Whether the plan needs segments that only the pages of the `stored` manifest have.
+fn needs_whole(stored: &Manifest, survey: &FolderSurvey, adoption: &Adoption) -> bool {
+    let is_folded = stored.paged.is_some_and(|paged| paged.is_in_root);
+    (stored.paged.is_some() && survey.is_partial)
+        || (adoption.changes(stored) && (is_folded || stored.cut_needs_pages(adoption.from)))
+}
+
+/// Opens a closed manifest at the first segment that was uploaded after it, or else at `start`.
+fn reopen(closed: &mut Manifest, survey: &FolderSurvey, start: Offset) {
+    let later = survey.complete.iter().filter(|segment| segment.end_offset > closed.end);
+    let first = later.map(|it| it.name.base_offset.max(closed.end)).fold(start, Offset::min);
+    closed.restart(first, false);
+}
+
+impl TierLeader {
+    /// Whether the folder may have a later history than a manifest that reaches the local log.
+    pub(super) fn may_be_superseded(&self, manifest: &Manifest, facts: &TierFacts<'_>) -> bool {
+        if manifest.is_closed || manifest.writer == NO_WRITER {
+            return false;
+        }
+        let has_successor = manifest.leader_epoch < self.leader_epoch;
+        if self.divergence(manifest, facts).is_some() {
+            return has_successor || facts.is_held;
+        }
+        // No record is in both tiers, so the log cannot vouch for the manifest.
+        has_successor
+            && !manifest.segments.is_empty()
+            && manifest.end == facts.partition.log.start_offset()
+            && (facts.permits.cut || facts.last_cut > Some(manifest.leader_epoch))
+    }
+
+    /// Continues once `next` is open, has the latest history, and reaches the local log.
+    pub(super) fn bring_up_to_date(
+        &mut self,
+        next: &mut Manifest,
+        facts: &TierFacts<'_>,
+        notes: &mut Vec<String>,
+    ) -> ControlFlow<Option<TierStep>> {
+        let (partition, start) = (facts.partition, facts.partition.log.start_offset());
+        if next.is_closed && start <= next.end.max(partition.tier.untiered_start) {
+            next.restart(start, false);
+        }
+        if !self.is_doubted && next.end >= start {
+            return Continue(());
+        }
+        let lacks_records = facts.is_held && self.divergence(next, facts).is_some();
+        self.awaits_permission = lacks_records && self.failures.0 == 0;
+        let Some(survey) = &self.survey else { return Break(self.begin_survey()) };
+        if next.is_closed {
+            reopen(next, survey, start);
+        }
+        if planted(Bug::TrustOldManifest) {
+            next.end = next.end.max(start);
+        }
+        let (leader_epoch, offsets) = (self.leader_epoch, start..partition.end().offset);
+        let local = LocalLog { leader_epoch, offsets, epochs: &partition.epochs };
+        let adoption = match lacks_records {
+            true => next.adoption_of_all(survey),
+            false => next.adoption_before(survey, &local),
+        };
+        if needs_whole(next, survey, &adoption) {
+            if survey.is_partial {
+                self.note_rebuild();
+            }
+            return Break(self.ask(PendingStep::Read, ManifestTask::ReadWhole.on(&self.keys)));
+        }
+        let (is_changed, (_, reached)) = (adoption.changes(next), adoption.unbroken());
+        let count = next.apply(&adoption, survey);
+        self.is_doubted &= is_changed;
+        if is_changed {
+            notes
+                .push(format!("the manifest was out of date: adopted {count} segment(s) after it"));
+        }
+        if lacks_records && is_changed {
+            return Break(self.write_unclaimed(next, facts, notes));
+        }
+        self.awaits_permission = false;
+        if reached < start {
+            // Before tiering was turned on, each replica applied retention by itself.
+            let untiered_end = next.untiered_end.filter(|_| next.is_of(facts.incarnation));
+            if !facts.permits.hole
+                && Some(start) > untiered_end.max(Some(partition.tier.untiered_start))
+            {
+                self.refuse(TierConflict::Hole { from: reached, end: start }, facts);
+                return Break(None);
+            }
+            next.end = start;
+            notes.push(format!(
+                "offsets from {reached} to {start} are neither uploaded nor in the leader's log, so \
+                 consumers skip them"
+            ));
+        }
+        Continue(())
+    }
+
+    /// Stores the latest history for a log that is to begin after it. A claim would say that this
+    /// log has the records.
+    fn write_unclaimed(
+        &mut self,
+        next: &mut Manifest,
+        facts: &TierFacts<'_>,
+        notes: &mut Vec<String>,
+    ) -> Option<TierStep> {
+        self.due = self.due.min(facts.now.instant.after(HURRIED_BACKOFF_MAX));
+        self.awaits_permission |= !facts.may_write;
+        self.has_matched = facts.permits.cut;
+        self.may_claim(facts).then_some(())?;
+        self.problems.append(notes);
+        next.number += 1;
+        let precondition = Precondition::Unchanged(self.version.clone()?);
+        let op = BucketOp::Put { key: self.keys.manifest(), bytes: next.encode(), precondition };
+        self.ask(PendingStep::WriteUnclaimed, op)
+    }
+}
