@@ -86,7 +86,9 @@ impl Image {
             return Some(self.known_cut_record(id, epoch, offset, now));
         }
         let is_reported = self.bucket_source().is_none()
-            && [MILLSTREAM_LOG_REPORTS, MILLSTREAM_TIERING].iter().all(|it| self.all_have(it));
+            && [MILLSTREAM_LOG_REPORTS, MILLSTREAM_TIERING].iter().all(|it| self.all_have(it))
+            // A controller of an earlier release would ignore the report, and groups would wait for good.
+            && self.controllers.values().all(|it| it.features.contains_key(MILLSTREAM_LOG_REPORTS));
         is_reported.then(|| MetadataRecord::bucket_setting(&refill_name(id), epoch.to_string()))
     }
 

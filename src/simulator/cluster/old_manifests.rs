@@ -52,9 +52,13 @@ impl OldManifests {
         // A version with a lower log start names objects that are deleted for good.
         let copy = match self.copies.remove(&id).filter(|it| it.start == start) {
             Some(old) if old.end != end && self.prng.percent(40) => {
+                let live = root.page_keys(store, &keys).expect("the store does not fail");
                 store.put(key, old.bytes, Precondition::None).expect("it has no condition");
-                let pages = store.root(key)?.page_keys(store, &keys);
-                store.old_pages.borrow_mut().extend(pages.expect("the store does not fail"));
+                let pages =
+                    store.root(key)?.page_keys(store, &keys).expect("the store does not fail");
+                // Only pages that the replaced root no longer named can have been deleted rightly.
+                let gone = pages.into_iter().filter(|page| !live.contains(page));
+                store.old_pages.borrow_mut().extend(gone);
                 return Some((end, old.end));
             }
             Some(old) => old,

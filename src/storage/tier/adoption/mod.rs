@@ -100,6 +100,29 @@ impl KnownEpochs {
         runs.iter().filter_map(of_run).min()
     }
 
+    /// Drops the segments without epochs that overlap the uploads of an earlier leader whose records
+    /// this log continues. They may be from an election that was undone. `named` is the manifest's
+    /// leader and end.
+    fn drop_disputed(
+        &self,
+        unnamed: &mut Vec<RemoteSegment>,
+        named: (LeaderEpoch, Offset),
+        survey: &FolderSurvey,
+    ) {
+        let mut proven_ends = BTreeMap::new();
+        let uploads = unnamed.iter().map(|it| (it.name.leader_epoch, it.end_offset));
+        for (epoch, end) in uploads.chain([named]) {
+            let Some(known) = self.0.get(&epoch) else { continue };
+            let proven = proven_ends.entry(epoch).or_insert(Offset::ZERO);
+            *proven = end.min(known.end).max(*proven);
+        }
+        unnamed.retain(|RemoteSegment { name, .. }| {
+            self.0.contains_key(&name.leader_epoch)
+                || survey.epochs.get(name).is_some_and(|epochs| !epochs.entries().is_empty())
+                || proven_ends.range(..name.leader_epoch).all(|(_, end)| *end <= name.base_offset)
+        });
+    }
+
     /// Ends the uploads of each leader where the `local` log or a later leader contradicts them, and
     /// adds the rest. The latest leader's segments come first.
     fn add_uploads(&mut self, segments: &mut [RemoteSegment], survey: &FolderSurvey, local: &Self) {
@@ -152,6 +175,7 @@ impl Manifest {
             in_log.add(&runs(epochs, offsets.clone(), *leader_epoch), offsets.end);
             // Only a copy of the cluster can have had a later leader.
             unnamed.retain(|segment| segment.name.leader_epoch <= *leader_epoch);
+            in_log.drop_disputed(&mut unnamed, (self.leader_epoch, self.end), survey);
         }
         unnamed.cold_sort_by_key(|segment| Reverse(segment.name.leader_epoch));
         // An operator's choice of a history outranks all leaders.

@@ -125,6 +125,8 @@ fn the_local_log_outranks_an_election_that_was_undone() {
         let adopted = claimed(&[(2, FIRST, &[0, 20])], unnamed, FIRST, 30);
         assert_eq!(shown(&adopted), ("0-20@2 20-30@2".into(), 0));
     }
+    let adopted = claimed(&[(2, FIRST, &[0, 30])], &[(3, UNKNOWN, &[15, 25, 40])], FIRST, 40);
+    assert_eq!(shown(&adopted), ("0-30@2".into(), 0));
 }
 
 #[test]

@@ -80,7 +80,8 @@ impl TierLeader {
             }
             return Break(self.ask(PendingStep::Read, ManifestTask::ReadWhole.on(&self.keys)));
         }
-        let (is_changed, (_, reached)) = (adoption.changes(next), adoption.unbroken());
+        let (is_changed, (unbroken, reached)) = (adoption.changes(next), adoption.unbroken());
+        let has_lost_uploads = unbroken < adoption.segments.len() || !survey.incomplete.is_empty();
         let count = next.apply(&adoption, survey);
         self.is_doubted &= is_changed;
         if is_changed {
@@ -93,7 +94,9 @@ impl TierLeader {
         self.awaits_permission = false;
         if reached < start {
             // Before tiering was turned on, each replica applied retention by itself.
-            let untiered_end = next.untiered_end.filter(|_| next.is_of(facts.incarnation));
+            // That explains no gap which uploads have passed.
+            let is_explained = next.is_of(facts.incarnation) && !has_lost_uploads;
+            let untiered_end = next.untiered_end.filter(|_| is_explained);
             if !facts.permits.hole
                 && Some(start) > untiered_end.max(Some(partition.tier.untiered_start))
             {
