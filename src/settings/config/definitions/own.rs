@@ -61,7 +61,7 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
         "The URL of a server other than Amazon's, Google's or Microsoft's."),
     row("remote.log.storage.host.id", Text, None, Any, ReadOnly, Effective,
         "Tells this broker from a clone of its disk, in place of an advertised host that changes \
-         at each start. No clone may have the same value."),
+         at each start; no clone may have the same value."),
     row("remote.log.storage.region", Text, None, Any, ReadOnly, Effective,
         "The bucket's region; if unset, AWS_REGION or else us-east-1."),
     row("remote.log.storage.access.key.id", Text, None, Any, ReadOnly, Effective,
