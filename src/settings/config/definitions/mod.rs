@@ -25,12 +25,9 @@ mod topics;
 mod transactions;
 mod undeclared;
 
-use std::sync::LazyLock;
-
 use super::definition::{Definition, Effect, Inherited};
 use super::mirror::{TopicMirror, split_mirror_setting};
 use super::nearest::nearest;
-use crate::types::Map;
 
 static BROKER_TABLES: &[&[Definition]] = &[
     own::BROKER_ROWS,
@@ -135,10 +132,9 @@ pub fn address_quotas() -> &'static [Definition] {
 
 /// Looks up a broker setting. `listener.name.<listener>.<setting>` resolves to `<setting>`.
 pub fn broker_setting(name: &str) -> Option<&'static Definition> {
-    static BY_NAME: LazyLock<Map<&str, &Definition>> = LazyLock::new(|| {
-        broker_settings().chain(broker_throttles()).map(|row| (row.name, row)).collect()
-    });
-    BY_NAME.get(of_listener(name).unwrap_or(name)).copied().or_else(|| of_mirror(name))
+    let plain = of_listener(name).unwrap_or(name);
+    let mut all = broker_settings().chain(broker_throttles());
+    all.find(|definition| definition.name == plain).or_else(|| of_mirror(name))
 }
 
 pub fn topic_setting(name: &str) -> Option<&'static Definition> {
