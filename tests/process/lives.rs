@@ -253,7 +253,11 @@ impl End for Kill {
 }
 
 pub fn kills_lose_nothing(scratch: &Scratch) -> Result<String, String> {
-    live(scratch, &mut Kill(scratch.path("data")), KILLS, &SMALL)
+    let kills = match std::env::var("PROCESS_KILLS") {
+        Ok(count) => count.parse().map_err(|why| format!("PROCESS_KILLS={count}: {why}"))?,
+        Err(_) => KILLS,
+    };
+    live(scratch, &mut Kill(scratch.path("data")), kills, &SMALL)
 }
 
 /// The machine loses power, and the disk loses its unflushed writes.

@@ -198,6 +198,7 @@ def main(arguments: Sequence[str]) -> int:
     group = GROUPS.get(tuple(arguments))
     if group is GATE:
         os.environ.setdefault("PROPTEST_CASES", "64")
+        os.environ.setdefault("PROCESS_KILLS", "15")
     # The long run takes hours, so it should show all of its failures.
     run = Run(stages, timings(MANUAL.read_text()), TARGET / "stages", keeps_going=group is LONG)
     if not run.passes():
