@@ -245,7 +245,8 @@ impl CommitLog {
         self.pace.deadline().filter(|_| !self.wal.is_committing())
     }
 
-    /// Commits the staged entries if that is due or urgent. Returns whether a commit has begun.
+    /// Commits the staged entries if that is due or urgent. Returns whether a commit has begun, which
+    /// none does while another is in flight.
     #[inline]
     pub(super) fn begin_commit(
         &mut self,
