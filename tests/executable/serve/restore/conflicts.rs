@@ -269,7 +269,17 @@ fn the_uploads_of_a_copy_do_not_replace_the_records_of_the_original() {
     let copy = start_in(disk, &root(&it));
     let original = core::mem::replace(&mut it.node, copy);
     let pid = Pid::from_raw(original.pid().cast_signed()).unwrap();
-    kill_process(pid, Signal::STOP).unwrap();
+    // A broker that is frozen with a lock of the bucket's folder would block the copy for good. Its
+    // only other lock of that kind is on its data directory.
+    let freeze = || {
+        kill_process(pid, Signal::CONT).unwrap();
+        std::thread::sleep(std::time::Duration::from_millis(10));
+        kill_process(pid, Signal::STOP).unwrap();
+        std::thread::sleep(std::time::Duration::from_millis(50));
+        let (locks, owner) = (fs::read_to_string("/proc/locks").unwrap(), original.pid());
+        locks.matches(&format!("FLOCK  ADVISORY  WRITE {owner} ")).count()
+    };
+    eventually(freeze, |locks| *locks <= 1);
     claim(&it);
     it.node.produce(&["t"], b"of the copy\n");
     it.node.run(&["configs", "set", "--all-brokers", "remote.log.upload.interval.max.ms=1"]);
