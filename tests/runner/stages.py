@@ -17,7 +17,7 @@ GATE_ROW, ALL_ROW = "gate", "all"
 
 MKFS = ("mkfs.ext4", "mkfs.xfs", "mkfs.btrfs")
 RUST_TESTS = "python3 -B tests/runner/rust_tests.py"
-# Incremental checks make a first run longer, and that is the longest.
+# Clippy keeps no incremental state, because writing it lengthens the gate's first run.
 CLIPPY = "CARGO_INCREMENTAL=0 cargo clippy --workspace --locked --all-features"
 # The modules of tests/library that ask the classes of Kafka and Avro.
 ORACLES = (

@@ -45,7 +45,8 @@ fn start_command(words: Vec<String>, clock: Duration) -> Box<dyn CommandProcess>
     let run = move || {
         #[cfg(feature = "planted")]
         planted::plant(bug);
-        // A stray reading of the real clock lies in the command's far future, whatever the run's speed.
+        // The command's clock begins a year ago. If the command reads the real clock by mistake, that
+        // time lies far in its future, so the run's speed still decides nothing.
         let started = (Instant::now().checked_sub(YEAR).expect("Linux allows it"), clock);
         let (calls, clock) = (call.clone(), Cell::new(clock));
         host::simulate(Box::new(ChannelHost { calls, results, started, clock }));
@@ -92,8 +93,8 @@ impl ChannelHost {
         drop(self.calls.send(call));
     }
 
-    /// A thread cannot be killed. Instead nobody hears its calls, and each takes so long that the
-    /// command soon gives up.
+    /// The simulator cannot kill the command's thread. It stops answering the thread's calls instead.
+    /// Each call then takes so much simulated time that the command soon gives up.
     fn ask(&self, call: CommandCall) -> CallResult {
         self.tell(call);
         let killed = |_| (self.clock.get() + Duration::from_hours(1), CallResult::Refused);

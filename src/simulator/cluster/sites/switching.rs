@@ -1,5 +1,5 @@
-//! The operator who moves the clients from the origin to its first target, by the real
-//! `millstream mirror promote` or `reverse`.
+//! Simulates an operator who moves the clients from cluster A to its mirror B. The operator runs the
+//! real `millstream mirror promote` or `reverse`.
 //!
 //! The command starts shortly before or after the origin's clients are told to stop. During a
 //! reverse they go on until they are refused. Faults hit its requests, and it is killed. The operator
