@@ -15,10 +15,10 @@ use super::claim::{Claim, ListeningSocket};
 use super::client_metrics::ClientMetrics;
 use super::descriptors::{DescriptorBudget, DescriptorUsers, PermitCount, descriptor_limit};
 use super::devices::DevicePaths;
+use super::disks::{DiskBudgets, find_rates};
 use super::driver::{DriverChoice, Drivers};
 use super::figures::{BrokerPulse, CountsFile};
 use super::file::{Closer, RuntimeFile};
-use super::gauges::DiskGauges;
 use super::idle_memory::release_free_memory;
 use super::limit_totals::LimitTotals;
 use super::mesh::Mesh;
@@ -106,6 +106,7 @@ pub struct Broker {
     /// The final counts of the cores that have stopped.
     stopped: Vec<(Pulse, u64)>,
     counts: CountsFile,
+    budgets: DiskBudgets,
     stop: Arc<AtomicBool>,
     wakers: Vec<Waker>,
     observer: Observer,
@@ -147,7 +148,7 @@ impl Broker {
         let slots = Arc::new(Slots::new(budget.clients));
         let loads: Arc<[PublishedLoad]> =
             configs.iter().map(|_| PublishedLoad::default()).collect();
-        let (gauges, mut cores) = (DiskGauges::of(&configs[0]), Vec::new());
+        let (budgets, mut cores) = (DiskBudgets::of(&configs[0]), Vec::new());
         let (meshes, totals) = (Mesh::new(&wakers), LimitTotals::default());
         let (client_metrics, pushed) = ClientMetrics::start().map_err(StartError::Core)?;
         let (observer, questions) = Observer::new(&wakers, client_metrics, Arc::clone(&security));
@@ -159,8 +160,8 @@ impl Broker {
         {
             let registry = Arc::clone(observer.registry_link());
             let (waker, door) = (wakers[index].clone(), workers.door(wakers[index].clone()));
-            let (stop, serving, gauges) =
-                (Arc::clone(&stop), serving_sender.clone(), gauges.clone());
+            let (stop, serving, budgets) =
+                (Arc::clone(&stop), serving_sender.clone(), budgets.clone());
             let (client_metrics, security) = (pushed.clone(), Arc::clone(&security));
             let (slots, loads, figures) = (Arc::clone(&slots), Arc::clone(&loads), figures.clone());
             let (cpus, bucket) = (placement.shards[index].clone(), bucket.clone());
@@ -177,7 +178,7 @@ impl Broker {
                     slots,
                     drivers,
                     loads,
-                    gauges,
+                    budgets,
                     totals,
                     mesh,
                     waker,
@@ -197,7 +198,8 @@ impl Broker {
             let core = thread::Builder::new().name(name).spawn(run).map_err(StartError::Core)?;
             cores.push(core);
         }
-        Ok(Self { cores, stopped: Vec::new(), counts, stop, wakers, observer, serving, ends, lock })
+        let stopped = Vec::new();
+        Ok(Self { cores, stopped, counts, budgets, stop, wakers, observer, serving, ends, lock })
     }
 
     /// Waits until every shard accepts connections. Returns the slowest of their drivers, which
@@ -212,6 +214,7 @@ impl Broker {
             slowest = std::cmp::max_by_key(slowest, self.next_serving()?, |it| it.kind);
         }
         self.counts.remove();
+        find_rates(&self.budgets, &self.observer);
         Ok(slowest)
     }
 

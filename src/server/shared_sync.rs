@@ -1,4 +1,4 @@
-//! Serves the syncs of many segments with one `syncfs`, while a disk is the limit. Each `fdatasync`
+//! Serves the syncs of many segments with one `syncfs`, while a disk is short of bytes. Each `fdatasync`
 //! would cost a flush of its own.
 //!
 //! Only files on XFS share syncs: there `syncfs` forces the journal, while ext4 also writes each
@@ -11,11 +11,9 @@ use std::time::Duration;
 
 use rustix::io::Errno;
 
-use crate::store::{DiskShortage, shared_syncs_min};
+use crate::store::SHARED_SYNCS_MIN;
 use crate::types::Instant;
 
-/// The journal's write, and the flush.
-const OPERATIONS_PER_CALL: usize = 2;
 const PATIENCE: Duration = Duration::from_millis(500);
 /// The time without shared syncs after an abandoned one has ended.
 const PAUSE: Duration = Duration::from_secs(30);
@@ -60,7 +58,6 @@ pub(super) fn serve_calls<T, R: Copy>(
 #[derive(Debug)]
 struct FileSystemSyncs<T> {
     device: u64,
-    shortage: DiskShortage,
     /// The requests of the current turn, and those that wait for the next call.
     gathered: Vec<T>,
     /// The requests that wait for the running call. Their writes had completed before it began.
@@ -69,7 +66,6 @@ struct FileSystemSyncs<T> {
     begun: Option<Instant>,
     paused_until: Instant,
     failure: Option<Errno>,
-    spared_operations: usize,
 }
 
 /// The next step for a sync request.
@@ -92,24 +88,25 @@ impl<T: Clone> SharedSyncs<T> {
         Self(Vec::new())
     }
 
-    /// Keeps a request for a file on XFS until [`Self::take_steps`].
-    pub(super) fn gather(&mut self, device: u64, shortage: DiskShortage, request: T) {
-        match self.0.iter_mut().find(|it| it.device == device) {
-            Some(known) => {
-                known.shortage = shortage;
-                known.gathered.push(request);
-            }
-            None => self.0.push(FileSystemSyncs {
+    /// Notes that a device has XFS, so that rounds can count on sharing from their first.
+    pub(super) fn add_device(&mut self, device: u64) {
+        if !self.0.iter().any(|it| it.device == device) {
+            self.0.push(FileSystemSyncs {
                 device,
-                shortage,
-                gathered: vec![request],
+                gathered: Vec::new(),
                 covered: Vec::new(),
                 begun: None,
                 paused_until: Instant::new(0),
                 failure: None,
-                spared_operations: 0,
-            }),
+            });
         }
+    }
+
+    /// Keeps a request for a file on XFS until [`Self::take_steps`].
+    pub(super) fn gather(&mut self, device: u64, request: T) {
+        self.add_device(device);
+        let known = self.0.iter_mut().find(|it| it.device == device).expect("it was added");
+        known.gathered.push(request);
     }
 
     pub(super) fn are_possible(&self, device: u64, now: Instant) -> bool {
@@ -122,7 +119,7 @@ impl<T: Clone> SharedSyncs<T> {
                 it.paused_until = now.after(PAUSE);
                 it.gathered.append(&mut it.covered);
             }
-            let are_enough = it.gathered.len() >= shared_syncs_min(it.shortage);
+            let are_enough = it.gathered.len() >= SHARED_SYNCS_MIN;
             if are_enough && now >= it.paused_until {
                 if it.begun.is_some() {
                     // Their round has counted on sharing, so they wait for the next call.
@@ -143,14 +140,7 @@ impl<T: Clone> SharedSyncs<T> {
             it.paused_until = Instant::new(u64::MAX);
             it.gathered.append(&mut it.covered);
         }
-        it.spared_operations += it.covered.len().saturating_sub(OPERATIONS_PER_CALL);
         std::mem::take(&mut it.covered)
-    }
-
-    /// The operations that sharing has spared the device since the last call.
-    pub(super) fn take_spared_operations(&mut self, device: u64) -> u64 {
-        let it = self.0.iter_mut().find(|it| it.device == device);
-        it.map_or(0, |it| std::mem::take(&mut it.spared_operations) as u64)
     }
 
     /// The error of an earlier call, even an abandoned one. It fails all later syncs of the device.
@@ -178,7 +168,7 @@ mod tests {
         requests: Range<u32>,
     ) -> Vec<SyncStep<u32>> {
         let mut steps = Vec::new();
-        requests.for_each(|request| syncs.gather(7, DiskShortage::Bytes, request));
+        requests.for_each(|request| syncs.gather(7, request));
         syncs.take_steps(now, |step| steps.push(step));
         steps
     }
@@ -191,7 +181,7 @@ mod tests {
     fn a_call_covers_only_earlier_requests_of_its_own_file_system() {
         let mut syncs = SharedSyncs::new();
         assert_eq!(turn(&mut syncs, START, 7..10), alone(7..10));
-        syncs.gather(8, DiskShortage::Bytes, 99);
+        syncs.gather(8, 99);
         let shared = SyncStep::Shared { device: 7, through: 10 };
         assert_eq!(turn(&mut syncs, START, 10..50), [shared, SyncStep::Alone(99)]);
         assert_eq!(turn(&mut syncs, START, 50..52), alone(50..52));
@@ -200,24 +190,6 @@ mod tests {
         assert_eq!(turn(&mut syncs, START, 0..0), [SyncStep::Shared { device: 7, through: 52 }]);
         assert_eq!(syncs.ended(7, Some(Ok(()))), Vec::from_iter(52..90));
         assert_eq!(syncs.deadline(), None);
-    }
-
-    #[test]
-    fn a_few_syncs_are_not_shared_once_the_disk_is_short_of_operations() {
-        let mut syncs = SharedSyncs::new();
-        assert_eq!(turn(&mut syncs, START, 0..4), [SyncStep::Shared { device: 7, through: 0 }]);
-        syncs.ended(7, Some(Ok(())));
-        (0..31).for_each(|request| syncs.gather(7, DiskShortage::Operations, request));
-        assert_eq!(turn(&mut syncs, START, 0..0), alone(0..31));
-    }
-
-    #[test]
-    fn the_operations_that_a_call_has_spared_are_reported_once() {
-        let mut syncs = SharedSyncs::new();
-        turn(&mut syncs, START, 0..16);
-        assert_eq!(syncs.take_spared_operations(7), 0);
-        syncs.ended(7, Some(Ok(())));
-        assert_eq!([8, 7, 7].map(|it| syncs.take_spared_operations(it)), [0, 14, 0]);
     }
 
     #[test]

@@ -18,7 +18,7 @@ use crate::shard::{
     Effect, Exit, Input, LimitUse, LoginCheck, Message, PoolLedger, Shard, ShardConfig,
     TransferredConnection,
 };
-use crate::store::{CompactionLimits, DiskPace, DiskShortage, Owner, StoreConfig};
+use crate::store::{CompactionLimits, DiskPace, DiskRates, DiskShortage, Owner, StoreConfig};
 use crate::types::{ConnectionId, NodeId, Now, ShardId};
 use crate::wal::WalLimits;
 
@@ -182,9 +182,11 @@ pub(super) fn shard_configs(
         .collect()
 }
 
-/// Stands in for the gauge, which needs longer strain than a run has. Any pace must be safe, and so
+/// Stands in for the disk's budget, whose rates suit no simulated disk. Any pace must be safe, and so
 /// must any change of it. Half of the runs of a shard have no shortage.
 fn drawn_pace(run: u64, now: Now) -> DiskPace {
+    use core::num::NonZeroU64;
+
     use DiskShortage::{Bytes, Nothing, Operations};
     if run.is_multiple_of(2) {
         return DiskPace::default();
@@ -192,11 +194,27 @@ fn drawn_pace(run: u64, now: Now) -> DiskPace {
     let mut prng = Prng::new(run ^ (now.instant.get() >> 25));
     let shortage = [Nothing, Bytes, Bytes, Operations][prng.below(4) as usize];
     let gap = core::time::Duration::from_micros(30 << prng.below(7));
-    let maintenance_bytes_per_second = core::num::NonZeroU64::new(prng.below(2) << 20);
+    let maintenance_bytes_per_second = NonZeroU64::new(prng.below(2) << 20);
     let wants_few_logs = shortage != Nothing;
     // The simulated disk still syncs each file, but rounds are planned as on XFS.
     let shares_syncs = shortage != Nothing && prng.below(2) == 0;
-    DiskPace { shortage, gap, wants_few_logs, shares_syncs, maintenance_bytes_per_second }
+    let rates = DiskRates {
+        bytes_per_second: 1 << (20 + prng.below(10)),
+        operations_per_second: 2000 << prng.below(6),
+    };
+    let assumed = (prng.below(2) == 0).then_some(rates);
+    DiskPace {
+        shortage,
+        assumed,
+        used: DiskRates::default(),
+        load: rates.bytes_per_second,
+        gap,
+        wants_few_logs,
+        shares_syncs,
+        operations_per_second: assumed.and_then(|it| NonZeroU64::new(it.operations_per_second)),
+        background_bytes_per_second: assumed.and_then(|it| NonZeroU64::new(it.bytes_per_second)),
+        maintenance_bytes_per_second,
+    }
 }
 
 /// A running broker.

@@ -125,7 +125,10 @@ class Node(Machine):
         # The shards of node 2 share their connections, as those of a large machine do.
         shares = self.id == 2 and self.binary == BINARY and self.settings.get("memory.bytes")
         sharing = ["--set", "replica.fetch.connections=1"] if shares else []
-        return [self.binary, "serve", "--config", self.properties(), *sharing, *self.options]
+        # Many nodes share the disk, so a measurement of it would say little.
+        rates = ("disk.bytes.per.second=2000000000", "disk.operations.per.second=1000000")
+        disk = [f"--set={rate}" for rate in rates if self.binary == BINARY]
+        return [self.binary, "serve", "--config", self.properties(), *sharing, *disk, *self.options]
 
     def start(self):
         self.kept = sessions.Kept()

@@ -36,11 +36,16 @@ pub fn serve_command(shell: Option<&str>, options: &[&str]) -> Command {
 }
 
 /// Adds a free port and one core, unless `options` choose others. Turns off retention by time,
-/// which would delete records with old timestamps 30 s after the start.
+/// which would delete records with old timestamps 30 s after the start. States a fast disk, so that
+/// not every test measures it.
 pub fn with_defaults<'a>(options: &[&'a str]) -> Vec<&'a str> {
     let mut all = [&["--set", "log.retention.hours=-1"], options].concat();
     if !options.iter().any(|it| *it == "--listen" || it.starts_with("listeners=")) {
         all.extend(["--listen", "127.0.0.1:0"]);
+    }
+    if !options.iter().any(|it| it.starts_with("disk.bytes.per.second=")) {
+        all.extend(["--set", "disk.bytes.per.second=2000000000"]);
+        all.extend(["--set", "disk.operations.per.second=1000000"]);
     }
     if !options.contains(&"--cores") {
         all.extend(["--cores", "1"]);

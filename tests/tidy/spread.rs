@@ -19,7 +19,7 @@ pub const LARGEST: &[(&str, &str, usize)] = &[
     ("control", "Quorum", 142),
     ("simulator", "ClusterWorld", 143),
     ("simulator", "World", 94),
-    ("storage", "Lane", 91),
+    ("storage", "Lane", 90),
     ("storage", "Log", 139),
     ("storage", "Store", 209),
 ];

@@ -18,8 +18,8 @@ use crate::kafka_files::UNKNOWN_EPOCH;
 use crate::metadata::Image;
 use crate::obstacle::all_or_obstacles;
 use crate::store::{
-    CLEAN_MARKER, META_PROPERTIES, METADATA_LOG_POINTER, MetaProperties, OBJECTIVE_COUNTS,
-    RESERVE_PREFIX, RESTORED_MARKER, Sources, clean_marker, has_kafka_run,
+    CLEAN_MARKER, DISK_RATES, META_PROPERTIES, METADATA_LOG_POINTER, MetaProperties,
+    OBJECTIVE_COUNTS, RESERVE_PREFIX, RESTORED_MARKER, Sources, clean_marker, has_kafka_run,
 };
 use crate::types::{Now, Offset, Uuid};
 use crate::{
@@ -140,7 +140,7 @@ impl ExportPlan {
     /// The directory has Millstream's files, or cannot be read.
     pub fn check_exported(disk: Disk<'_>, node: &NodeDirectories) -> Result<(), Obstacle> {
         let (root, entries) = (&node.root, disk.list(&node.root)?);
-        let is_ours = |it: &DirectoryEntry| is_reserve(it) || it.name == COMMITTED_FILE;
+        let is_ours = |it: &DirectoryEntry| is_about_disk(it) || it.name == COMMITTED_FILE;
         if has(&entries, STAGING_DIRECTORY) || !entries.iter().any(is_ours) {
             return Ok(());
         }
@@ -170,8 +170,8 @@ impl ExportPlan {
             Change::Remove(node.root.join(METADATA_LOG_POINTER)),
         ];
         for path in node.log_directories() {
-            let reserves = disk.list(path)?.into_iter().filter(is_reserve);
-            changes.extend(reserves.map(|entry| Change::Remove(path.join(&entry.name))));
+            let own = disk.list(path)?.into_iter().filter(is_about_disk);
+            changes.extend(own.map(|entry| Change::Remove(path.join(&entry.name))));
             if *path != node.root {
                 changes.push(Change::RemoveDirectory(path.join(STAGING_DIRECTORY)));
             }
@@ -182,8 +182,9 @@ impl ExportPlan {
     }
 }
 
-fn is_reserve(entry: &DirectoryEntry) -> bool {
-    entry.kind == EntryKind::File && entry.name.starts_with(RESERVE_PREFIX)
+fn is_about_disk(entry: &DirectoryEntry) -> bool {
+    entry.kind == EntryKind::File
+        && (entry.name.starts_with(RESERVE_PREFIX) || entry.name == DISK_RATES)
 }
 
 /// Returns the id and path of each log directory, first those of `node.root`.

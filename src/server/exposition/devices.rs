@@ -5,12 +5,16 @@ use std::collections::BTreeMap;
 use super::escaped;
 use super::page::Page;
 use crate::shard::DeviceReport;
-use crate::store::DiskShortage;
+use crate::store::{DiskPace, DiskRates, DiskShortage};
 
 const LABEL: &str = "log_directory";
 /// The names are the values of `disk.bottleneck`.
-const BOTTLENECKS: [(DiskShortage, &str); 2] =
-    [(DiskShortage::Bytes, "bytes"), (DiskShortage::Operations, "operations")];
+const BOTTLENECKS: [(DiskShortage, &str, Rate); 2] = [
+    (DiskShortage::Bytes, "bytes", |it| it.bytes_per_second),
+    (DiskShortage::Operations, "operations", |it| it.operations_per_second),
+];
+
+type Rate = fn(DiskRates) -> u64;
 
 /// Every core reports every device. Each metric has the worst of the cores' values.
 pub(super) fn write<'a>(page: &mut Page, reports: impl Iterator<Item = &'a DeviceReport>) {
@@ -33,13 +37,30 @@ pub(super) fn write<'a>(page: &mut Page, reports: impl Iterator<Item = &'a Devic
     let help = "Whether the replicas there give way, because the device is slow or hung.";
     page.labeled("millstream_device_slow", help, LABEL, any(|it| it.is_slow));
 
-    let help = "Each core's limit for compaction, scrubs and moves on a strained device.";
+    let help = "Each core's limit for compaction, scrubs and moves while producers use the device.";
     let allowances = least(|it| Some(it.pace?.maintenance_bytes_per_second?.get()));
     page.labeled("millstream_device_allowance_bytes_per_second", help, LABEL, allowances);
+    let help = "The bytes a second that the broker assumes the device to take.";
+    let bytes = least(|it| Some(it.pace?.assumed?.bytes_per_second));
+    page.labeled("millstream_device_assumed_bytes_per_second", help, LABEL, bytes);
+    let help = "The writes a second that the broker assumes the device to take.";
+    let operations = least(|it| Some(it.pace?.assumed?.operations_per_second));
+    page.labeled("millstream_device_assumed_operations_per_second", help, LABEL, operations);
+
+    let name = "millstream_device_used_ratio";
+    page.head(name, "gauge", "The part of the assumed rate that the broker has lately used.");
+    for (path, cores) in &devices {
+        for (_, kind, rate) in BOTTLENECKS {
+            let ratio = |pace: DiskPace| Some(rate(pace.used) as f64 / rate(pace.assumed?) as f64);
+            if let Some(value) = cores.iter().filter_map(|it| ratio(it.pace?)).reduce(f64::max) {
+                page.sample(name, &format!("{{{LABEL}=\"{path}\",kind=\"{kind}\"}}"), value);
+            }
+        }
+    }
     let name = "millstream_device_bottleneck";
     page.head(name, "gauge", "Whether the broker treats this as the device's bottleneck.");
     for (path, cores) in &devices {
-        for (shortage, kind) in BOTTLENECKS {
+        for (shortage, kind, _) in BOTTLENECKS {
             let paces = cores.iter().filter_map(|it| it.pace);
             if let Some(value) = paces.map(|it| u8::from(it.shortage == shortage)).max() {
                 page.sample(name, &format!("{{{LABEL}=\"{path}\",kind=\"{kind}\"}}"), value);
@@ -54,10 +75,9 @@ mod tests {
 
     use super::*;
     use crate::io::FileName;
-    use crate::store::DiskPace;
 
     #[test]
-    fn a_device_has_the_worst_values_of_its_cores_and_no_pace_without_a_gauge() {
+    fn a_device_has_the_worst_values_of_its_cores_and_no_pace_without_a_log() {
         let report = |path, is_slow, pace: Option<(DiskShortage, u64)>| DeviceReport {
             directory_id: crate::types::Uuid::ZERO,
             log_directory: FileName::new(path),
@@ -67,6 +87,8 @@ mod tests {
             is_offline: false,
             pace: pace.map(|(shortage, allowance)| DiskPace {
                 shortage,
+                assumed: Some(DiskRates { bytes_per_second: 14, operations_per_second: 40 }),
+                used: DiskRates { bytes_per_second: allowance.min(7), operations_per_second: 10 },
                 maintenance_bytes_per_second: NonZeroU64::new(allowance),
                 ..DiskPace::default()
             }),
@@ -87,6 +109,10 @@ mod tests {
                 r#"slow{log_directory="a"} 1"#,
                 r#"slow{log_directory="b\n"} 0"#,
                 r#"allowance_bytes_per_second{log_directory="a"} 7"#,
+                r#"assumed_bytes_per_second{log_directory="a"} 14"#,
+                r#"assumed_operations_per_second{log_directory="a"} 40"#,
+                r#"used_ratio{log_directory="a",kind="bytes"} 0.5"#,
+                r#"used_ratio{log_directory="a",kind="operations"} 0.25"#,
                 r#"bottleneck{log_directory="a",kind="bytes"} 1"#,
                 r#"bottleneck{log_directory="a",kind="operations"} 0"#,
             ]

@@ -32,9 +32,9 @@ use super::arrival::PollWatch;
 use super::claim::ListeningSocket;
 use super::clock;
 use super::connect::{ConnectFailure, OpenedSocket, Securing};
+use super::disks::DiskBudgets;
 use super::driver::{Driver, DriverChoice, DriverKind, Drivers};
 use super::figures::FigureQueue;
-use super::gauges::DiskGauges;
 use super::idle_memory::{IdleMemory, release_free_memory};
 use super::limit_totals::LimitTotals;
 use super::log::Log;
@@ -90,7 +90,7 @@ pub(super) struct Core {
     pub(super) drivers: Arc<Drivers>,
     /// Each core's write-ahead log activity, which is used to pace disk reads.
     pub(super) loads: Arc<[PublishedLoad]>,
-    pub(super) gauges: DiskGauges,
+    pub(super) budgets: DiskBudgets,
     pub(super) totals: LimitTotals,
     pub(super) mesh: Mesh,
     pub(super) waker: Waker,
@@ -246,11 +246,11 @@ impl Pump {
             .publish(self.core.shard.store_figures());
         self.send_deferred(now, begun.instant);
         self.look_for_stop(now);
-        self.core.gauges.exchange(
+        self.core.budgets.exchange(
             &mut self.core.shard,
             now.instant,
             self.turns.sum_nanos(),
-            &mut self.syncs,
+            &self.syncs,
         );
         self.look_for_pause(now, timeout);
         if self.core.totals.review_pools(now, &mut self.core.shard) {

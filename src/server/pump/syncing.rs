@@ -16,8 +16,9 @@ impl Pump {
         if let Some(errno) = device.and_then(|it| self.syncs.failure(it)) {
             return self.answer_sync(now, name, Err(errno));
         }
-        match device.and_then(|it| Some((it, self.core.gauges.shortage(it)?))) {
-            Some((device, shortage)) => self.syncs.gather(device, shortage, (name, file)),
+        device.into_iter().for_each(|it| self.syncs.add_device(it));
+        match device.filter(|it| self.core.budgets.lacks_bytes(*it)) {
+            Some(device) => self.syncs.gather(device, (name, file)),
             None => self.driver.start(name, RingOp::Sync { file }),
         }
     }

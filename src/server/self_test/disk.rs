@@ -9,21 +9,32 @@ use std::time::{Duration, Instant};
 use rustix::fs::{FallocateFlags, Mode, OFlags};
 use rustix::io::{Errno, ReadWriteFlags};
 
-use super::timing::{STREAMS, latency, noise, per_second, saturate};
+use super::timing::{STREAMS, latency, noise, per_second, saturate, steady_rate};
 use super::{SelfTestLimits, Speed, TestedDirectory, TestedNode};
 use crate::freeing;
 use crate::io::BLOCK_BYTES;
+use crate::store::DiskRates;
 
 const PIECE_BYTES: u64 = 1 << 20;
 /// All brokers together take a tenth of the free space above `KEPT_BYTES`.
 const FREE_SHARE: u64 = 10;
 const KEPT_BYTES: u64 = 256 << 20;
+/// Each rate of a budget is measured for this time, or with this many writes on a fast disk.
+const RATES_TIME: Duration = Duration::from_millis(800);
+const RATES_PIECES_MAX: u64 = 256;
+const RATES_BLOCKS_MAX: u64 = 8192;
+/// The writes in flight. A volume on a network needs many small ones to reach its limit.
+const RATES_LARGE_STREAMS: usize = 4;
+const RATES_SMALL_STREAMS: usize = 32;
 
 /// The bytes that this node may write below `path`. The other brokers may use the same file system.
 pub(super) fn room(node: &TestedNode, path: &Path, wanted: u64) -> Result<u64, String> {
+    room_of(node.image.brokers.len().max(1) as u64, path, wanted)
+}
+
+fn room_of(brokers: u64, path: &Path, wanted: u64) -> Result<u64, String> {
     let space = rustix::fs::statvfs(path).map_err(failed("read the free space"))?;
     let free = space.f_bavail.saturating_mul(space.f_frsize);
-    let brokers = node.image.brokers.len().max(1) as u64;
     match free.saturating_sub(KEPT_BYTES) / FREE_SHARE / brokers {
         ..PIECE_BYTES => Err(format!("only {} MiB are free, so nothing was written", free >> 20)),
         share => Ok(share.min(wanted)),
@@ -50,6 +61,57 @@ pub(super) fn measure(
     speed
 }
 
+/// Measures the rates of a disk's budget, in about 1.6 s at most. `others` returns the bytes and the
+/// operations that the broker has written to that disk so far, which count too.
+pub(crate) fn measure_rates(
+    directory: &Path,
+    others: impl Fn() -> (u64, u64),
+) -> Result<DiskRates, String> {
+    let pieces = room_of(1, directory, RATES_PIECES_MAX * PIECE_BYTES)? / PIECE_BYTES;
+    let file = unnamed_file(directory).map_err(failed("create a file"))?;
+    let rates = rates_of(&file, pieces, others);
+    freeing::close(file.into());
+    rates
+}
+
+fn rates_of(
+    file: &File,
+    pieces: u64,
+    others: impl Fn() -> (u64, u64),
+) -> Result<DiskRates, String> {
+    rustix::fs::fcntl_setfl(file, OFlags::DIRECT).map_err(failed("use direct I/O"))?;
+    allocate(file, pieces)?;
+    let mut buffer = noise(PIECE_BYTES as usize + BLOCK_BYTES);
+    let piece = &*aligned(&mut buffer);
+    let write =
+        |bytes: &[u8], position| file.write_all_at(bytes, position).map_err(failed("write"));
+
+    let (begun, before) = (Instant::now(), others().0);
+    let (rate, count) = steady_rate(RATES_LARGE_STREAMS, RATES_TIME, RATES_PIECES_MAX, |number| {
+        write(piece, number % pieces * PIECE_BYTES)
+    })?;
+    let bytes_per_second =
+        (rate * PIECE_BYTES as f64) as u64 + per_second(others().0 - before, begun);
+
+    // A cache in the disk would still be busy with the large writes.
+    file.sync_data().map_err(failed("sync"))?;
+    // Adjacent blocks could be merged into one write.
+    let places = count.min(pieces) * PIECE_BYTES / (2 * BLOCK_BYTES as u64);
+    let (begun, before) = (Instant::now(), others().1);
+    let (rate, _) = steady_rate(RATES_SMALL_STREAMS, RATES_TIME, RATES_BLOCKS_MAX, |number| {
+        write(&piece[..BLOCK_BYTES], number % places * 2 * BLOCK_BYTES as u64)
+    })?;
+    let operations_per_second = rate as u64 + per_second(others().1 - before, begun);
+    Ok(DiskRates { bytes_per_second, operations_per_second })
+}
+
+fn allocate(file: &File, pieces: u64) -> Result<(), String> {
+    match rustix::fs::fallocate(file, FallocateFlags::empty(), 0, pieces * PIECE_BYTES) {
+        Ok(()) | Err(Errno::OPNOTSUPP) => Ok(()),
+        Err(error) => Err(failed("allocate a file")(error)),
+    }
+}
+
 fn failed<E: Into<io::Error>>(action: &'static str) -> impl Fn(E) -> String {
     move |error| format!("cannot {action}: {}", error.into())
 }
@@ -74,10 +136,7 @@ fn aligned(buffer: &mut [u8]) -> &mut [u8] {
 
 fn exercise(file: &File, pieces: u64, duration: Duration) -> Result<Speed, String> {
     let is_direct = rustix::fs::fcntl_setfl(file, OFlags::DIRECT).is_ok();
-    match rustix::fs::fallocate(file, FallocateFlags::empty(), 0, pieces * PIECE_BYTES) {
-        Ok(()) | Err(Errno::OPNOTSUPP) => {}
-        Err(error) => return Err(failed("allocate a file")(error)),
-    }
+    allocate(file, pieces)?;
     let mut buffers = vec![noise(PIECE_BYTES as usize + BLOCK_BYTES); STREAMS];
     let write = |bytes: &[u8], position, flags| {
         let written = rustix::io::pwritev2(file, &[IoSlice::new(bytes)], position, flags);

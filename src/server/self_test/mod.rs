@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+pub(crate) use self::disk::measure_rates;
 pub use self::documents::{
     NodeEquipment, SelfTestAnswer, SelfTestLimits, SelfTestOrder, SelfTestSubject, Speed,
     TestedDirectory,

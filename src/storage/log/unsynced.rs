@@ -24,9 +24,13 @@ impl Log {
         self.active.iter_mut().for_each(|active| active.writer.gathers = gathers);
     }
 
-    /// Starts writing all whole blocks, without syncing them.
-    pub fn write_whole_blocks(&mut self, queue: &mut DiskQueue<'_>) {
+    /// Starts writing all whole blocks, without syncing them, if at least `bytes_min` wait for that.
+    #[inline]
+    pub fn write_whole_blocks(&mut self, bytes_min: u64, queue: &mut DiskQueue<'_>) {
         if let Some(active) = &mut self.active {
+            if active.size.get().saturating_sub(active.writer.asked()) < bytes_min {
+                return;
+            }
             active.writer.wanted = round_down_to_block(active.size.get());
         }
         self.pump(queue);
@@ -50,15 +54,13 @@ impl Log {
         self.pump(queue);
     }
 
-    /// The bytes of a segment's write in flight, or 0 for its sync. `None` for other requests.
-    pub fn bytes_of_request(&self, token: u32) -> Option<u64> {
+    /// The bytes of a segment's write in flight. Other requests have none.
+    pub fn bytes_of_write(&self, token: u32) -> u64 {
         let token = Token::decode(token);
         let sealing = self.sealing.iter().map(|sealing| &sealing.writer);
         let mut writers = self.active.iter().map(|active| &active.writer).chain(sealing);
-        match token.step {
-            Step::Write => writers.find_map(|writer| writer.bytes_of(token)),
-            step => (step == Step::Sync).then_some(0),
-        }
+        let bytes = writers.find_map(|writer| writer.bytes_of(token));
+        bytes.filter(|_| token.step == Step::Write).unwrap_or(0)
     }
 
     /// Everything from [`Log::synced`] to the log end, in order.

@@ -79,7 +79,7 @@ pub(super) struct SegmentWriter {
     syncing: Option<u64>,
     synced: u64,
     goal: Goal,
-    /// A round waits for the bytes before this position to be written.
+    /// The bytes before this position are written even if their chunk is not full.
     pub(super) wanted: u64,
     /// Set while few, large writes matter more than an even flow.
     pub(super) gathers: bool,
@@ -217,6 +217,12 @@ impl SegmentWriter {
 
     pub(super) fn written(&self) -> u64 {
         self.written
+    }
+
+    /// The position up to which writes have begun, or will begin without further appends.
+    #[inline]
+    pub(super) fn asked(&self) -> u64 {
+        self.submitted.max(self.wanted)
     }
 
     /// The size of this writer's write in flight that has the token.

@@ -324,17 +324,19 @@ impl Store {
         self.lanes.inherit_claims(claims);
     }
 
-    /// Passes each disk's device number and this shard's work on it to `gauge`, and follows the
+    /// Passes each disk's device number and this shard's work on it to `budget`, and follows the
     /// answer.
-    pub fn pace_disks(&mut self, now: Instant, gauge: &mut dyn FnMut(u64, &DiskWork) -> DiskPace) {
+    pub fn pace_disks(&mut self, now: Instant, budget: &mut dyn FnMut(u64, &DiskWork) -> DiskPace) {
         if self.is_recovered {
-            self.lanes.iter_mut().for_each(|lane| lane.pace_disk(now, &self.directories, gauge));
+            for lane in self.lanes.iter_mut() {
+                lane.pace_disk(now, &self.config, &self.directories, budget);
+            }
         }
     }
 
     /// Returns `None` if the directory's write-ahead log is on another disk.
     pub fn disk_pace(&self, directory: &LogDirectory) -> Option<DiskPace> {
-        Some(self.lanes[self.lanes.beside(directory.index, &self.directories)?].budget().pace())
+        Some(*self.lanes[self.lanes.beside(directory.index, &self.directories)?].budget().pace())
     }
 
     pub fn has_disk_shortage(&self) -> bool {

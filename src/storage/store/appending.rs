@@ -423,11 +423,17 @@ impl Store {
         let answer = reply.filter(|_| !early).map(|reply| (reply, appended));
         let (place, bytes) = (prepared.place, prepared.header.total_bytes());
         let is_maintained = partition.settings.cleanup.compact || self.moves.involves(partition.id);
-        lane.budget_mut().count_batch(bytes, is_maintained, bytes >= self.config.sync_bytes);
+        lane.budget_mut().count_batch(bytes, is_maintained);
         let (append, stored) =
             (PendingBatch { place, bytes, end, answer }, (&prepared.header, batch.body));
         let early_at = early.then_some(now.instant);
         lane.await_durable((slot, partition), append, Some(stored), defers, early_at);
+        if !defers {
+            let bytes_min = lane.budget().behind_bytes();
+            self.table[slot]
+                .log
+                .write_whole_blocks(bytes_min, &mut self.out.queue(Owner::Log(slot)));
+        }
         self.out.figures_mut().appended_bytes += bytes as u64;
         self.table.count_usage(slot, bytes as u64);
         if early {

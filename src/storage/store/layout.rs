@@ -10,6 +10,8 @@ pub const JOURNAL_DIRECTORY: &str = "metadata";
 pub const CLEAN_MARKER: &str = "clean-shutdown";
 /// The counts of latency objectives, between a clean stop and the next start.
 pub const OBJECTIVE_COUNTS: &str = "objectives.counts";
+/// What the disk of a log directory was measured to take.
+pub const DISK_RATES: &str = "disk.rates";
 /// The operator creates this file in a directory restored from a backup.
 pub const RESTORED_MARKER: &str = "restored";
 /// The operator creates this file on a new disk that replaces a lost one. An empty directory is not

@@ -15,16 +15,13 @@
 //! | `access.rs` | the shard's questions and settings |
 
 mod access;
-mod allowance;
 mod append;
 mod appending;
 mod background;
-mod ceiling;
 mod copies;
 mod directories;
-mod disk_work;
+mod disk;
 mod figures;
-mod gauge;
 mod jobs;
 mod lane;
 mod lanes;
@@ -75,17 +72,17 @@ pub use self::append::{
 };
 pub use self::copies::COPIED_OFFSETS_BELOW;
 pub use self::directories::{DirectorySpace, RESERVE_PREFIX, RESERVE_SHARDS_MAX};
-pub use self::disk_work::DiskWork;
+pub use self::disk::{DiskBudget, DiskPace, DiskRates, DiskWork, UNKNOWN_DISK};
 pub use self::figures::StoreFigures;
-pub use self::gauge::{DiskGauge, DiskPace, shared_syncs_min};
 pub use self::jobs::compaction::{CompactionLimits, Skip};
 pub use self::jobs::deletion::{DeleteError, Deletion};
 pub use self::jobs::moves::FUTURE_SUFFIX;
 pub use self::jobs::rate::JobCounts;
 pub use self::jobs::removal::{DELETED_SUFFIX, STRAY_SUFFIX, is_name_aside, name_aside};
 pub use self::jobs::transfers::{TransferRoom, TransferredPartition};
+pub use self::lane::SHARED_SYNCS_MIN;
 pub use self::layout::{
-    CLEAN_MARKER, JOURNAL_DIRECTORY, LOCK_FILE, METADATA_LOG_POINTER, OBJECTIVE_COUNTS,
+    CLEAN_MARKER, DISK_RATES, JOURNAL_DIRECTORY, LOCK_FILE, METADATA_LOG_POINTER, OBJECTIVE_COUNTS,
     REPLACED_MARKER, RESTORED_MARKER, WAL_DIRECTORY, journal_snapshot_index, journal_snapshot_name,
     partition_metadata, partition_named, wal_id_named,
 };
@@ -278,7 +275,7 @@ impl Store {
             self.continue_rounds(now);
         }
         for lane in self.lanes.iter_mut() {
-            lane.end_turn(now.instant, self.is_stopping, &self.config);
+            lane.end_turn(now.instant, self.is_stopping);
         }
     }
 
@@ -500,7 +497,13 @@ impl Store {
     fn continue_checkpoint_of(&mut self, lane: LaneIndex, now: Now) {
         if self.lanes[lane].checkpoints().is_idle() {
             let Self { config, table, out, .. } = self;
-            let is_needed = self.lanes.needs_checkpoint(lane, self.is_stopping, config, table, out);
+            let is_needed = self.lanes.needs_checkpoint(
+                (lane, now.instant),
+                self.is_stopping,
+                config,
+                table,
+                out,
+            );
             if !is_needed || !self.speaks_for_all() {
                 return;
             }

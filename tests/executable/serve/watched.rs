@@ -25,6 +25,34 @@ fn the_metrics_name_the_bottleneck_of_a_disk() {
 }
 
 #[test]
+fn a_disk_is_measured_once_and_again_if_its_file_is_damaged_or_from_another_place() {
+    let folder = Folder::on_disk();
+    let run = |source: &str| {
+        // A disk that pauses during the measurement is measured again at the next start.
+        let attempt = || {
+            let broker = started(&folder, &["--set", "disk.bytes.per.second=0"]);
+            let said = eventually(|| broker.last_words(), |it| it.contains("the disk of "));
+            said.contains("writes a second, as").then_some((broker, said))
+        };
+        let (broker, said) = std::iter::repeat_with(attempt).take(20).flatten().next().unwrap();
+        assert!(said.contains(source), "{said}");
+        let assumed = || broker.metric_sum("millstream_device_assumed_operations_per_second");
+        eventually(assumed, |it| it.as_ref().is_ok_and(|it| *it > 0.0));
+        let (_, line) = said.split_once("the disk of ").unwrap();
+        let (directory, rates) = line.split_once(" takes ").unwrap();
+        let file = std::path::Path::new(directory).join("disk.rates");
+        (file, rates.split_once(", as").unwrap().0.to_owned())
+    };
+    let (file, rates) = run("as measured now");
+    assert_eq!(run("as measured at an earlier start").1, rates);
+    let copied = r#"{"bytes_per_second":5,"operations_per_second":5,"place":[1,1]}"#;
+    for content in [copied, "{\"bytes_per"] {
+        std::fs::write(&file, content).unwrap();
+        run("as measured now");
+    }
+}
+
+#[test]
 fn the_admin_port_counts_what_clients_do() {
     let folder = Folder::on_disk();
     let broker = started(&folder, &[]);

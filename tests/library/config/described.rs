@@ -86,7 +86,7 @@ fn everything_is_described_as_by_kafka() {
     let is_of_4_4 = |name: &&str| super::tables::OF_KAFKA_4_4.contains(name);
     let (of_4_4, rest): (Vec<_>, Vec<_>) = rest.partition(is_of_4_4);
     assert_eq!(of_4_4.len(), 17, "the settings of Kafka 4.4: {of_4_4:?}");
-    assert_eq!(rest.len(), 77, "only our own settings are left: {rest:?}");
+    assert_eq!(rest.len(), 79, "only our own settings are left: {rest:?}");
 }
 
 /// A row in the format of `described.tsv`: value, source, read-only, sensitive, type, synonyms.

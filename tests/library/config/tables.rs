@@ -38,6 +38,8 @@ const OWN: &[&str] = &[
     "core.balancing.enable",
     "cores",
     "disk.bottleneck",
+    "disk.bytes.per.second",
+    "disk.operations.per.second",
     "disk.reserve.bytes",
     "fetch.cold.pacing.enable",
     "io.driver",

@@ -58,6 +58,9 @@ pub struct StorageSettings {
     pub checkpoint_interval: Duration,
     /// `disk.bottleneck`, unless it is `auto`.
     pub disk_shortage: Option<DiskShortage>,
+    /// What each disk takes in a second, where the operator has said so.
+    pub disk_bytes_per_second: Option<u64>,
+    pub disk_operations_per_second: Option<u64>,
     /// Disk space that produce requests may not use.
     pub disk_reserve_bytes: u64,
     /// Interval between scans for segments past their retention.
@@ -74,6 +77,7 @@ pub(super) fn read(
     request_bytes_max: usize,
 ) -> Result<StorageSettings, SettingError> {
     let full = reader.text("produce.validation")? == "full";
+    let given = |name| reader.whole(name).map(|rate: u64| (rate > 0).then_some(rate));
     let settings = StorageSettings {
         validation: if full { Validation::Full } else { Validation::Header },
         memory_bytes: reader.whole("memory.bytes")?,
@@ -89,6 +93,8 @@ pub(super) fn read(
             "operations" => Some(DiskShortage::Operations),
             _ => None,
         },
+        disk_bytes_per_second: given("disk.bytes.per.second")?,
+        disk_operations_per_second: given("disk.operations.per.second")?,
         disk_reserve_bytes: reader.whole("disk.reserve.bytes")?,
         retention_check_interval: reader.millis("log.retention.check.interval.ms")?,
         compaction: CompactionSettings {

@@ -192,7 +192,13 @@ pub(super) static BROKER_ROWS: &[Definition] = &[
     row("disk.bottleneck", Text, Some("auto"), OneOf(&["auto", "none", "bytes", "operations"]),
         ReadOnly, Effective,
         "What the disks run out of first, which decides whether batches are written once or in \
-         few writes; auto finds that out for each disk, by short trials under load."),
+         few writes; auto compares the load with each disk's bytes and operations a second."),
+    row("disk.bytes.per.second", Long, Some("0"), from(0), ReadOnly, Effective,
+        "The bytes a second that the disk of each log directory can write; 0 measures each disk \
+         once, and keeps the result in its file disk.rates."),
+    row("disk.operations.per.second", Long, Some("0"), from(0), ReadOnly, Effective,
+        "The writes a second (IOPS) that the disk of each log directory can take; 0 measures each \
+         disk once, and keeps the result in its file disk.rates."),
     row("disk.reserve.bytes", Long, Some("67108864"), from(0), ReadOnly, Effective,
         "The disk space that produce requests may not use, so that deletions and commits still \
          work when the disk is full; each core above 16 adds 1/16 of it."),

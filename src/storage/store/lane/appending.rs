@@ -48,10 +48,9 @@ impl Lane {
         let (wal, bytes) = (self.log.wal(), header.total_bytes());
         let light = light_load_bytes(config.sync_bytes);
         let gains = match self.budget.pace().shortage {
-            DiskShortage::Operations => true,
             // Coordinators' records are small, and much else waits for them.
             DiskShortage::Bytes => !partition.settings.is_internal,
-            DiskShortage::Nothing if is_bulk => true,
+            _ if is_bulk => true,
             _ if bytes >= BLOCK_BYTES.min(config.sync_bytes / 4)
                 && partition.acknowledges_from_memory(header) =>
             {
@@ -65,7 +64,7 @@ impl Lane {
                 bytes + logged + self.rounds.bytes >= light
                     || !directories.share_device(directory, self.log.directory())
             }
-            DiskShortage::Nothing => {
+            _ => {
                 wal.is_committing()
                     && partition.bytes_since_commit(wal.written().0) >= config.sync_bytes as u64
                     && wal.staged().1 >= light
@@ -93,7 +92,10 @@ impl Lane {
                 log.carry(slot, partition, true);
             }
             log.log_batch(partition, prepared.place, head, body);
-        } else if self.rounds.is_streaming || self.budget.pace().shortage != DiskShortage::Nothing {
+        }
+        if self.budget.pace().shortage != DiskShortage::Nothing
+            || defers && self.rounds.is_streaming
+        {
             partition.log.gather_writes(true);
         }
         if header.attributes.is_transactional()

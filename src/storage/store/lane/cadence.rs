@@ -22,7 +22,7 @@ pub(super) struct SyncRound {
 #[derive(Debug, Default)]
 pub(super) struct RoundQueue {
     pub(super) directory: usize,
-    /// Set if the directory is not on the lane's disk, whose gauge must then not count its waits.
+    /// Set if the directory is not on the lane's disk, whose budget must then not count its waits.
     pub(super) is_on_other_disk: bool,
     /// The partitions of the next round, in their order of arrival, and their bytes.
     slots: Vec<u32>,
@@ -34,7 +34,11 @@ pub(super) struct RoundQueue {
     is_awaited: [bool; 2],
     /// When the first batch for the next round was acknowledged from memory.
     unawaited_since: Option<Instant>,
-    last_begin: Instant,
+    pub(super) last_begin: Instant,
+    /// The operations with which the last round would have synced all partitions that were worth it.
+    pub(super) wanted_operations: u64,
+    /// Until this time rounds do not gather, since a large one had no partition that was worth a sync.
+    pub(super) logs_until: Instant,
     /// Set while the next round waits only for this time.
     pub(super) due: Option<Instant>,
     pub(super) syncing: Vec<SyncRound>,

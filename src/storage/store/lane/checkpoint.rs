@@ -7,6 +7,7 @@
 
 use std::collections::VecDeque;
 
+use super::budget::DURABLE_OPERATIONS;
 use super::{Handovers, Lane};
 use crate::io::{BLOCK_BYTES, DiskError, DiskOp, DiskResult};
 use crate::log::Chunks;
@@ -14,7 +15,7 @@ use crate::planted::{Bug, planted};
 use crate::store::directories::Directories;
 use crate::store::output::Outputs;
 use crate::store::table::PartitionTable;
-use crate::store::{CHECKPOINTS_PER_LOG, DiskShortage, Owner, StoreConfig};
+use crate::store::{CHECKPOINTS_PER_LOG, Owner, StoreConfig};
 use crate::types::{Instant, Lsn, Now, PartitionSequence};
 use crate::wal::{SLOT_NAMES, SlotWriter, WalLimits};
 
@@ -26,6 +27,8 @@ const WRITTEN_SHARE: u64 = 16;
 /// An early checkpoint needs `first_checkpoint_bytes` for each 16 segments that it syncs. With fewer
 /// bytes, another log file is cheaper.
 const FIRST_CHECKPOINT_SYNCS: u64 = 16;
+/// Checkpoints take at most this part of the disk's operations, unless the log fills.
+const OPERATIONS_SHARE: u32 = 8;
 /// A log of at least this many times `first_file_bytes` may be half full before a checkpoint. The other
 /// half must hold the file in use, a free file, and the commits during the checkpoint.
 const HALF_FILLED_FILES_MIN: u64 = 64;
@@ -119,6 +122,10 @@ impl Checkpoints {
 
     pub(crate) fn set_other_lanes(&mut self, count: u64) {
         self.other_lanes = count;
+    }
+
+    pub(super) fn lanes(&self) -> u64 {
+        self.other_lanes + 1
     }
 
     pub(crate) fn stop_phase(&self) -> StopPhase {
@@ -285,25 +292,24 @@ impl Lane {
     /// checkpoints, and a new file costs more than a recycled one: it is filled with zeros, or its
     /// commits write metadata. Checkpoints are therefore frequent after a start.
     #[inline]
-    fn checkpoint_is_due(&self, config: &StoreConfig, table: &PartitionTable) -> bool {
+    fn checkpoint_is_due(
+        &self,
+        now: Instant,
+        config: &StoreConfig,
+        table: &PartitionTable,
+    ) -> bool {
         let (logged, first) = (self.uncheckpointed_bytes(), config.first_checkpoint_bytes);
         if logged < first {
             return false;
         }
-        if self.budget.pace().shortage == DiskShortage::Operations {
+        let changed = table.changed(self.index).len() as u64;
+        let cost = self.budget.operations.time_for(changed * (1 + DURABLE_OPERATIONS));
+        if now.since(self.checkpoints.last_begin) < cost * OPERATIONS_SHARE {
             return logged >= self.rare_checkpoint_bytes(config);
         }
         let written = self.wal().written().1;
-        let syncs = table.changed(self.index).len() as u64 * (first / FIRST_CHECKPOINT_SYNCS);
+        let syncs = changed * (first / FIRST_CHECKPOINT_SYNCS);
         logged >= (written / WRITTEN_SHARE).max(syncs).min(config.checkpoint_bytes)
-    }
-
-    /// Whether appends wait for a checkpoint, or `checkpoint_bytes` were logged while this one runs.
-    #[inline]
-    pub(super) fn checkpoint_is_late(&self, config: &StoreConfig) -> bool {
-        self.admission.lacks_checkpoint()
-            || (!self.checkpoints.is_idle()
-                && self.uncheckpointed_bytes() >= config.checkpoint_bytes)
     }
 
     /// A checkpoint syncs each changed partition. A disk that is short of operations therefore lets
@@ -323,6 +329,7 @@ impl Lane {
     #[inline]
     pub(crate) fn needs_checkpoint(
         &self,
+        now: Instant,
         stops: bool,
         config: &StoreConfig,
         table: &PartitionTable,
@@ -331,7 +338,7 @@ impl Lane {
         let Checkpoints { drained, stop, refused, is_wanted, .. } = self.checkpoints;
         let wanted = is_wanted
             || out.wants_checkpoint()
-            || self.checkpoint_is_due(config, table)
+            || self.checkpoint_is_due(now, config, table)
             || !drained;
         (stops || (wanted && !refused)) && stop != StopPhase::Closed
     }

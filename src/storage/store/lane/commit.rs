@@ -43,6 +43,8 @@ pub(crate) struct CommitLog {
     /// Work that waits for commits, in LSN order.
     commits: VecDeque<Commit>,
     pace: Pace,
+    /// Set while a commit is due, but the disk has no operations to spare.
+    awaits_credit: bool,
     commit_begun: Instant,
     /// Set after the device refused a commit. Appends are refused until it has free space.
     lacks_space: bool,
@@ -59,6 +61,7 @@ impl CommitLog {
             directory,
             commits: VecDeque::new(),
             pace: Pace::default(),
+            awaits_credit: false,
             commit_begun: Instant::new(0),
             lacks_space: false,
             is_full_until: Instant::new(0),
@@ -238,23 +241,27 @@ impl CommitLog {
         self.pace.unawaited(now);
     }
 
-    /// When the delayed commit is due. No timer is needed during a commit: its completion starts the
-    /// next one.
+    /// When the delayed commit is due, if the disk has credit from `paid_at`. No timer is needed during
+    /// a commit: its completion starts the next one.
     #[inline]
-    pub(super) fn deadline(&self) -> Option<Instant> {
-        self.pace.deadline().filter(|_| !self.wal.is_committing())
+    pub(super) fn deadline(&self, paid_at: Instant) -> Option<Instant> {
+        let due = if self.awaits_credit { Some(paid_at) } else { self.pace.deadline() };
+        due.filter(|_| !self.wal.is_committing())
     }
 
-    /// Commits the staged entries if that is due or urgent. Returns whether a commit has begun, which
+    /// Commits the staged entries if that is due and paid, or urgent. Returns whether a commit has begun, which
     /// none does while another is in flight.
     #[inline]
     pub(super) fn begin_commit(
         &mut self,
         now: Instant,
+        is_paid: bool,
         is_urgent: bool,
         queue: &mut DiskQueue<'_>,
     ) -> bool {
-        if !(self.pace.is_due(&self.wal, now) || is_urgent) {
+        let is_due = self.pace.is_due(&self.wal, now);
+        self.awaits_credit = is_due && !is_paid && !is_urgent && self.wal.staged().0 > 0;
+        if self.awaits_credit || !(is_due || is_urgent) {
             return false;
         }
         let (commits, _) = self.wal.written();
@@ -280,7 +287,7 @@ impl CommitLog {
 
     /// Takes no more entries, and fails the appends that waited for a commit.
     pub(super) fn close(&mut self, out: &mut Outputs) {
-        self.is_closed = true;
+        (self.is_closed, self.awaits_credit) = (true, false);
         out.refuse(self.commits.drain(..).filter_map(|commit| commit.answer), AppendError::Offline);
     }
 

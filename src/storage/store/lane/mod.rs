@@ -6,9 +6,9 @@ mod budget;
 mod cadence;
 mod checkpoint;
 mod commit;
+mod credit;
 mod full;
 mod handover;
-mod meter;
 mod pace;
 mod recycling;
 mod round;
@@ -18,7 +18,7 @@ mod stall;
 mod writing;
 
 use self::admission::Admission;
-use self::budget::Budget;
+use self::budget::{Budget, DURABLE_OPERATIONS};
 use self::checkpoint::Checkpoints;
 use self::commit::CommitLog;
 use self::rounds::Rounds;
@@ -36,6 +36,7 @@ pub(super) use self::checkpoint::StopPhase;
 pub(super) use self::commit::Commit;
 pub(super) use self::full::ReserveKind;
 pub(super) use self::handover::{Handovers, PreviousLog};
+pub use self::round::SHARED_SYNCS_MIN;
 pub(super) use self::rounds::PendingBatch;
 pub(super) use self::scheduler::{WorkClass, loads_device};
 pub(super) use self::stall::StallChecks;
@@ -186,7 +187,7 @@ impl Lane {
     /// When a round or a delayed commit is due, or a background request gets credit.
     #[inline]
     pub(super) fn deadline(&self, may_commit: bool) -> Option<Instant> {
-        let commit = self.log.deadline().filter(|_| may_commit);
+        let commit = self.log.deadline(self.budget.operations.due(0)).filter(|_| may_commit);
         let credit = self.budget.scheduler().deadline(self.log.awaits_commit());
         earlier(earlier(commit, credit), self.rounds.deadline())
     }
@@ -195,13 +196,21 @@ impl Lane {
     #[inline]
     pub(super) fn begin_commit(&mut self, now: Now, is_stopping: bool, out: &mut Outputs) -> bool {
         let is_urgent = is_stopping || self.admission.lack().is_some();
-        self.log.begin_commit(now.instant, is_urgent, &mut self.index.queue(out))
+        // A round has left the credit for its commits.
+        let is_paid = self.budget.operations.is_paid(now.instant)
+            || self.rounds.queues.iter().any(|it| !self.log.has_settled(it.last_lsn));
+        let has_begun =
+            self.log.begin_commit(now.instant, is_paid, is_urgent, &mut self.index.queue(out));
+        if has_begun {
+            self.budget.spend(DURABLE_OPERATIONS, now.instant);
+        }
+        has_begun
     }
 
     /// Decides whether background requests are held back until the next turn.
     #[inline]
-    pub(super) fn end_turn(&mut self, now: Instant, is_stopping: bool, config: &StoreConfig) {
-        let is_late = is_stopping || self.checkpoint_is_late(config) || self.log.is_closed();
+    pub(super) fn end_turn(&mut self, now: Instant, is_stopping: bool) {
+        let is_late = is_stopping || self.admission.lacks_checkpoint() || self.log.is_closed();
         self.budget.scheduler_mut().tick(now, self.log.awaits_commit(), is_late);
     }
 
@@ -213,15 +222,14 @@ impl Lane {
         is_awaited: Option<impl Fn(Owner) -> bool>,
         ready: &mut Vec<DiskRequest>,
     ) {
-        let scheduler = self.budget.scheduler_mut();
         if let Some(is_awaited) = is_awaited {
             let is_urgent = |owner| {
                 let owner = Owner::decode(owner);
                 self.rounds.waits_for(owner) || is_awaited(owner)
             };
-            scheduler.promote(is_urgent, ready);
+            self.budget.scheduler_mut().promote(is_urgent, ready);
         }
-        scheduler.release(ready);
+        self.budget.release(ready);
     }
 
     /// Handles a disk result of the open log. Returns whether a commit has become durable.
@@ -246,27 +254,31 @@ impl Lane {
         self.log.next_durable()
     }
 
-    /// Passes the disk's device number and the lane's work to `gauge`, and follows the answer.
+    /// Passes the disk's device number and the lane's work to `budget`, and follows the answer.
     pub(super) fn pace_disk(
         &mut self,
         now: Instant,
+        config: &StoreConfig,
         directories: &Directories,
-        gauge: &mut dyn FnMut(u64, &DiskWork) -> DiskPace,
+        budget: &mut dyn FnMut(u64, &DiskWork) -> DiskPace,
     ) {
         for queue in &mut self.rounds.queues {
             queue.is_on_other_disk =
                 !directories.share_device(queue.directory, self.log.directory());
         }
         if self.log.awaits_commit() {
-            self.budget.meter.waited(self.log.commit_begun(), now);
+            self.budget.waited(self.log.commit_begun(), now);
         }
         let device = directories.device(self.log.directory()).unwrap_or_default();
-        let pace = gauge(device, &self.budget.take_work());
-        self.budget.follow(pace);
-        // A burst of zeros stalls a disk that is short of bytes. At the pace that avoids bursts, the log
-        // would be full before its next file had its zeros.
-        let avoids_bursts = self.budget.scheduler().avoids_bursts;
-        self.log.wal_mut().skip_zeros(avoids_bursts || pace.shortage == DiskShortage::Bytes);
+        let pace = budget(device, &self.budget.take_work());
+        // The records of a burst may wait for their segments: what the disk writes in a second, if
+        // that takes at most half of the log and of the memory.
+        let room =
+            config.wal.bytes_max.min(config.tail_bytes_max as u64) / self.checkpoints.lanes();
+        let room = pace.assumed.map_or(0, |it| it.bytes_per_second.min(room / 2));
+        self.budget.follow(pace, self.wal().live_bytes() < room);
+        // Zeros would get so little of the disk that the log would be full before its next file had them.
+        self.log.wal_mut().skip_zeros(pace.shortage == DiskShortage::Bytes);
     }
 
     /// Notes a completed write or sync on the lane's disk.

@@ -3,30 +3,73 @@
 
 use core::cmp::Reverse;
 
-use crate::store::{DiskPace, DiskShortage, shared_syncs_min};
+use super::budget::DURABLE_OPERATIONS;
+use crate::store::{DiskPace, DiskShortage};
 
-/// What a segment sync must save to be worth its operations.
+/// A driver that [shares syncs](DiskPace::shares_syncs) does so from this many at once.
+pub const SHARED_SYNCS_MIN: usize = 4;
+/// A sync takes about this long of a processor and of the disk. It is not worth saving fewer bytes
+/// than the disk writes meanwhile.
+const SYNC_MICROS: u64 = 160;
+const SHARED_SYNC_MICROS: u64 = 64;
+/// A round with syncs is slower, so it has none unless they cover this part of its bytes.
+const SYNCED_SHARE_MIN: usize = 4;
+
+/// What a segment sync must save, and what it costs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RoundTerms {
     /// A partition with fewer bytes is logged whole.
-    partition_bytes_min: usize,
-    /// A round may sync one segment for each such number of bytes that it carries.
-    bytes_per_sync: usize,
-    /// The number of syncs from which they are shared, if the driver can do that.
-    shared_min: Option<usize>,
+    pub(super) partition_bytes_min: usize,
+    shares_syncs: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct RoundPlan {
+    /// The number of partitions that sync their segments.
+    pub(super) synced: usize,
+    /// The number that would with enough operations.
+    pub(super) gaining: usize,
 }
 
 impl RoundTerms {
     /// `sync_bytes` is [`StoreConfig::sync_bytes`](crate::store::StoreConfig::sync_bytes).
     #[inline]
-    pub(super) fn of(DiskPace { shortage, shares_syncs, .. }: DiskPace, sync_bytes: usize) -> Self {
-        let (partition_bytes_min, bytes_per_sync) = match shortage {
-            DiskShortage::Nothing => (sync_bytes, sync_bytes),
-            DiskShortage::Bytes => (sync_bytes / 8, sync_bytes / 2),
-            DiskShortage::Operations => (sync_bytes * 8, sync_bytes * 8),
+    pub(super) fn of(pace: &DiskPace, shortage: DiskShortage, sync_bytes: usize) -> Self {
+        let micros = if pace.shares_syncs { SHARED_SYNC_MICROS } else { SYNC_MICROS };
+        let worth = pace.assumed.map_or(0, |it| it.bytes_per_second * micros / 1_000_000);
+        let partition_bytes_min = match shortage {
+            DiskShortage::Nothing => sync_bytes,
+            DiskShortage::Bytes => (worth as usize).clamp(sync_bytes / 8, sync_bytes),
+            DiskShortage::Operations => sync_bytes * 8,
         };
-        let shared_min = shares_syncs.then_some(shared_syncs_min(shortage));
-        Self { partition_bytes_min, bytes_per_sync, shared_min }
+        Self { partition_bytes_min, shares_syncs: pace.shares_syncs }
+    }
+
+    /// The operations that write and sync `count` segments.
+    pub(super) fn operations(self, count: usize) -> u64 {
+        let syncs = if self.shares_syncs && count >= SHARED_SYNCS_MIN { 2 } else { count };
+        count as u64 + syncs as u64 * DURABLE_OPERATIONS
+    }
+
+    /// The same with the round's commits: one for the logged partitions, and one for the others.
+    pub(super) fn round_operations(self, count: usize) -> u64 {
+        self.operations(count) + DURABLE_OPERATIONS * (1 + u64::from(count > 0))
+    }
+
+    /// Moves the partitions that sync their segments to the front: the largest, as far as
+    /// `operations` allow. Each item is a slot and its waiting bytes.
+    pub(super) fn plan(self, operations: u64, waiting: &mut [(u32, usize)]) -> RoundPlan {
+        let is_large = |bytes: usize| bytes >= self.partition_bytes_min;
+        // The small ones keep their order of arrival.
+        waiting.sort_by_key(|(_, bytes)| Reverse(if is_large(*bytes) { *bytes } else { 0 }));
+        let bytes = |part: &[(u32, usize)]| part.iter().map(|(_, bytes)| bytes).sum::<usize>();
+        let gaining = |count: usize| match bytes(&waiting[..count]) * SYNCED_SHARE_MIN {
+            enough if enough >= bytes(waiting) => count,
+            _ => 0,
+        };
+        let large = gaining(waiting.partition_point(|(_, bytes)| is_large(*bytes)));
+        let affordable = (0..=large).rfind(|count| self.round_operations(*count) <= operations);
+        RoundPlan { synced: gaining(affordable.unwrap_or(0)), gaining: large }
     }
 }
 
@@ -40,58 +83,47 @@ pub(super) const fn light_load_bytes(sync_bytes: usize) -> usize {
 /// Whether a round's partial blocks and syncs are so small a part of it that more batches would save
 /// nothing.
 pub(super) fn is_ripe(bytes: usize, partitions: usize, sync_bytes: usize) -> bool {
-    bytes >= partitions.max(12) * 2 * sync_bytes
-}
-
-/// Moves the partitions that sync their segments to the front, and returns their number. Each item
-/// is a slot and its waiting bytes.
-pub(super) fn plan_round(terms: RoundTerms, waiting: &mut [(u32, usize)]) -> usize {
-    let is_large = |bytes: usize| bytes >= terms.partition_bytes_min;
-    // The small ones keep their order of arrival.
-    waiting.sort_by_key(|(_, bytes)| Reverse(if is_large(*bytes) { *bytes } else { 0 }));
-    let round_bytes: usize = waiting.iter().map(|(_, bytes)| bytes).sum();
-    let large = waiting.partition_point(|(_, bytes)| is_large(*bytes));
-    let affordable = round_bytes / terms.bytes_per_sync;
-    // A segment whose sync is shared costs one operation instead of two.
-    match large.min(2 * affordable) {
-        shared if terms.shared_min.is_some_and(|min| shared >= min) => shared,
-        _ => large.min(affordable),
-    }
+    bytes >= partitions.max(4) * 2 * sync_bytes
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::store::DiskRates;
 
-    fn synced(shortage: DiskShortage, kib: &[usize]) -> Vec<u32> {
+    fn synced(pace: DiskPace, operations: u64, kib: &[usize]) -> Vec<u32> {
         let mut waiting: Vec<_> = (0..).zip(kib.iter().map(|it| it << 10)).collect();
-        let pace = DiskPace { shortage, ..DiskPace::default() };
-        let count = plan_round(RoundTerms::of(pace, 64 << 10), &mut waiting);
-        waiting[..count].iter().map(|(slot, _)| *slot).collect()
+        let plan = RoundTerms::of(&pace, pace.shortage, 64 << 10).plan(operations, &mut waiting);
+        waiting[..plan.synced].iter().map(|(slot, _)| *slot).collect()
+    }
+
+    fn pace(shortage: DiskShortage, megabytes: u64) -> DiskPace {
+        let rates = DiskRates { bytes_per_second: megabytes * 1_000_000, operations_per_second: 1 };
+        DiskPace { shortage, assumed: Some(rates), ..DiskPace::default() }
     }
 
     #[test]
-    fn the_shortage_decides_which_partitions_are_worth_a_sync() {
-        let round = [2, 16, 100, 600];
-        assert_eq!(synced(DiskShortage::Bytes, &round), [3, 2, 1]);
-        assert_eq!(synced(DiskShortage::Nothing, &round), [3, 2]);
-        assert_eq!(synced(DiskShortage::Operations, &round), [3]);
+    fn the_shortage_and_the_disk_decide_which_partitions_are_worth_a_sync() {
+        let synced = |shortage, disk| synced(pace(shortage, disk), u64::MAX, &[2, 16, 100, 600]);
+        assert_eq!(synced(DiskShortage::Bytes, 100), [3, 2, 1]);
+        assert_eq!(synced(DiskShortage::Bytes, 2000), [3, 2]);
+        assert_eq!(synced(DiskShortage::Nothing, 100), [3, 2]);
+        assert_eq!(synced(DiskShortage::Operations, 100), [3]);
     }
 
     #[test]
-    fn a_round_syncs_twice_the_partitions_if_they_are_enough_to_share_a_flush() {
-        let counts =
-            [(16, true), (16, false), (4, true), (3, true)].map(|(partitions, shares_syncs)| {
-                let pace =
-                    DiskPace { shortage: DiskShortage::Bytes, shares_syncs, ..DiskPace::default() };
-                plan_round(RoundTerms::of(pace, 64 << 10), &mut vec![(0, 16 << 10); partitions])
-            });
-        assert_eq!(counts, [16, 8, 4, 1]);
+    fn the_same_operations_sync_more_partitions_if_they_share_a_flush() {
+        let counts = [true, false].map(|shares_syncs| {
+            synced(DiskPace { shares_syncs, ..pace(DiskShortage::Bytes, 100) }, 22, &[16; 16]).len()
+        });
+        assert_eq!(counts, [14, 6]);
     }
 
     #[test]
-    fn a_small_round_spends_its_few_syncs_on_the_largest_partitions() {
-        assert_eq!(synced(DiskShortage::Bytes, &[16]), []);
-        assert_eq!(synced(DiskShortage::Bytes, &[16, 20, 16, 24]), [3, 1]);
+    fn few_operations_go_to_the_largest_partitions_or_to_none() {
+        let pace = pace(DiskShortage::Bytes, 100);
+        assert_eq!(synced(pace, 10, &[16, 20, 16, 24]), [3, 1]);
+        assert_eq!(synced(pace, 10, &[16; 9]), []);
+        assert_eq!(synced(pace, 0, &[600]), []);
     }
 }

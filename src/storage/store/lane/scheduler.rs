@@ -11,16 +11,14 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use crate::io::{BLOCK_BYTES, DiskOp, DiskRequest};
-use crate::store::allowance::{DISK_FLOOR, SHARD_FLOOR};
+use crate::store::disk::SHARD_FLOOR;
 use crate::types::Instant;
 
 /// Background bytes allowed per committed byte. Each logged byte is also written to a segment, and
 /// a growing write-ahead log may zero one byte for it in advance.
 const LOG_CREDIT_PER_BYTE: usize = 2;
-/// While the scheduler avoids bursts, segment writes get these bytes a second beyond
-/// [`LOG_CREDIT_PER_BYTE`], and save up this many.
-const EVEN_BYTES_PER_SECOND: u64 = 4 << 20;
-const EVEN_KEPT_BYTES_MAX: i64 = 1 << 20;
+/// The floors of all shards' maintenance add up to at most these bytes a second.
+const DISK_FLOOR: u64 = 16 << 20;
 /// Maintenance bytes allowed per byte appended to a compacted or moving partition. Compaction reads
 /// each new byte twice and writes it at most once, so this lets it keep up with producers.
 const MAINTENANCE_CREDIT_PER_BYTE: usize = 3;
@@ -69,8 +67,6 @@ pub(crate) struct DiskScheduler {
     /// Credit for segment writes and zeroing, in bytes. Negative after a request that was larger
     /// than the credit.
     log_credit: i64,
-    /// A second limit on those writes, in their real bytes, while `avoids_bursts` is set.
-    even_credit: i64,
     maintenance_credit: i64,
     /// The credit for maintenance that appends to compacted or moving partitions have earned since
     /// the last grant.
@@ -87,11 +83,8 @@ pub(crate) struct DiskScheduler {
     pub(crate) target_allowance: Option<NonZeroU64>,
     /// The compactions and moves of the other shards. Their floors add up to at most [`DISK_FLOOR`].
     pub(crate) other_jobs: u32,
-    /// While the disk is short of operations: the gap between its rounds. Each request then costs a
-    /// whole piece, and no write is split.
-    pub(super) saving_gap: Option<Duration>,
-    /// A disk with a limit on operations usually has one on bytes too, which a checkpoint would use up.
-    pub(super) avoids_bursts: bool,
+    /// The time of the last turn.
+    now: Instant,
     last_grant: Instant,
     next_grant: Instant,
     /// The device counts as busy with commits until this instant.
@@ -112,7 +105,6 @@ impl DiskScheduler {
             zeros_are_next: false,
             rests: Vec::new(),
             log_credit: 0,
-            even_credit: EVEN_KEPT_BYTES_MAX,
             maintenance_credit: 0,
             earned_bytes: 0,
             earned_credit: 0,
@@ -121,8 +113,7 @@ impl DiskScheduler {
             allowance: None,
             target_allowance: None,
             other_jobs: 0,
-            saving_gap: None,
-            avoids_bursts: false,
+            now: Instant::new(0),
             last_grant: Instant::new(0),
             next_grant: Instant::new(0),
             busy_until: Instant::new(0),
@@ -182,10 +173,6 @@ impl DiskScheduler {
             let micros = now.since(self.last_grant).min(IDLE).as_micros() as u64;
             (micros.saturating_mul(rate) / 1_000_000) as usize
         };
-        if self.avoids_bursts {
-            let bytes = at_rate(EVEN_BYTES_PER_SECOND) + LOG_CREDIT_PER_BYTE * committed_bytes;
-            self.even_credit = self.even_credit.min(EVEN_KEPT_BYTES_MAX) + bytes as i64;
-        }
         let shared = |floor: u64| floor.min(DISK_FLOOR / (u64::from(self.other_jobs) + 1));
         if let Some(rate) = self.lowest_allowance().map(NonZeroU64::get) {
             let allowed = at_rate(if rate > SHARD_FLOOR { rate } else { shared(rate) });
@@ -201,8 +188,7 @@ impl DiskScheduler {
         self.log_credit = self.log_credit.min(0) + log as i64;
         self.maintenance_credit = self.maintenance_credit.min(0) + maintenance as i64;
         let gap = if self.paces_maintenance && !self.is_pacing { ALLOWANCE_GAP } else { GAP };
-        (self.last_grant, self.next_grant) =
-            (now, now.after(self.saving_gap.unwrap_or(gap).max(gap)));
+        (self.last_grant, self.next_grant) = (now, now.after(gap));
     }
 
     /// Updates the pacing state; call it at the end of each event loop turn. `is_late` means that
@@ -210,7 +196,7 @@ impl DiskScheduler {
     pub(super) fn tick(&mut self, now: Instant, is_committing: bool, is_late: bool) {
         let is_busy = is_committing || now < self.busy_until;
         let may_hold = !is_late && self.piece_bytes > 0;
-        self.is_pacing = may_hold && is_busy;
+        (self.now, self.is_pacing) = (now, may_hold && is_busy);
         self.paces_maintenance = may_hold && (is_busy || self.lowest_allowance().is_some());
         if !is_committing && now >= self.next_grant {
             self.grant(0, now);
@@ -222,48 +208,43 @@ impl DiskScheduler {
         (!is_committing && self.has_waiting()).then_some(self.next_grant)
     }
 
-    /// Takes the requests that have credit.
-    pub(super) fn release(&mut self, out: &mut Vec<DiskRequest>) {
+    pub(super) fn now(&self) -> Instant {
+        self.now
+    }
+
+    /// Takes the requests of the classes that are not paced at the moment.
+    pub(super) fn release_unpaced(&mut self, out: &mut Vec<DiskRequest>) {
         for class in [WorkClass::Segments, WorkClass::Zeros, WorkClass::Maintenance] {
             if !self.paces(class) {
                 out.extend(self.queues[class as usize].drain(..));
             }
         }
-        while self.log_credit > 0
-            && (!self.avoids_bursts || self.even_credit > 0)
-            && let Some((class, mut request)) = self.next_of_log()
-        {
-            let bytes_max = (self.log_credit as usize).next_multiple_of(self.piece_bytes);
-            let mut least = self.piece_bytes;
-            if self.saving_gap.is_none() {
-                self.rests.extend(split(&mut request, bytes_max).map(|rest| (class, rest)));
-                least = 0;
-            }
-            if self.avoids_bursts
-                && let DiskOp::Write { bytes, .. } = &request.op
-            {
-                self.even_credit -= bytes.len() as i64;
-            }
-            self.log_credit -= self.cost(&request.op).max(least) as i64;
-            out.push(request);
-        }
-        // Unlike the writes above, maintenance writes are not split: those of a move are small, and
-        // the others only fill the page cache.
+    }
+
+    /// Takes the next request for segments or zeros, if it has credit. A large write is split, but
+    /// not into parts below `part_bytes_min`.
+    pub(super) fn next_of_log(&mut self, part_bytes_min: u64) -> Option<DiskRequest> {
+        let credit = usize::try_from(self.log_credit).ok().filter(|it| *it > 0)?;
+        let mut classes = [WorkClass::Segments, WorkClass::Zeros];
+        classes.rotate_left(usize::from(self.zeros_are_next));
+        let take = |class: WorkClass| Some((class, self.queues[class as usize].pop_front()?));
+        let (class, mut request) = classes.into_iter().find_map(take)?;
+        self.zeros_are_next = class == WorkClass::Segments;
+        let bytes_max = credit.max(part_bytes_min as usize).next_multiple_of(self.piece_bytes);
+        self.rests.extend(split(&mut request, bytes_max).map(|rest| (class, rest)));
+        self.log_credit -= self.cost(&request.op) as i64;
+        Some(request)
+    }
+
+    /// Takes the requests of maintenance that have credit. Their writes are not split: those of a move
+    /// are small, and the others only fill the page cache.
+    pub(super) fn release_maintenance(&mut self, out: &mut Vec<DiskRequest>) {
         while self.maintenance_credit > 0
             && let Some(request) = self.queues[WorkClass::Maintenance as usize].pop_front()
         {
             self.maintenance_credit -= self.cost(&request.op) as i64;
             out.push(request);
         }
-    }
-
-    fn next_of_log(&mut self) -> Option<(WorkClass, DiskRequest)> {
-        let mut classes = [WorkClass::Segments, WorkClass::Zeros];
-        classes.rotate_left(usize::from(self.zeros_are_next));
-        let take = |class: WorkClass| Some((class, self.queues[class as usize].pop_front()?));
-        let next = classes.into_iter().find_map(take)?;
-        self.zeros_are_next = next.0 == WorkClass::Segments;
-        Some(next)
     }
 
     /// Releases all requests of urgent owners, regardless of credit.
@@ -329,7 +310,7 @@ fn split(request: &mut DiskRequest, bytes_max: usize) -> Option<DiskRequest> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::io::{AnsweringDisk, Buffer, DiskDone, FileHandle, FileName, OpenMode};
+    use crate::io::{AnsweringDisk, DiskDone, FileHandle, FileName, OpenMode};
 
     const MIB: usize = 1 << 20;
 
@@ -355,7 +336,7 @@ mod tests {
             scheduler.appended(MIB, is_maintained);
             scheduler.committed(MIB, now);
             scheduler.tick(now, true, false);
-            scheduler.release(&mut released);
+            scheduler.release_maintenance(&mut released);
         }
         released.len()
     }
@@ -377,33 +358,9 @@ mod tests {
                 scheduler.hold(WorkClass::Maintenance, DiskRequest { owner: 0, token: 0, op });
             }
             scheduler.tick(now, false, false);
-            scheduler.release(&mut released);
+            scheduler.release_maintenance(&mut released);
         }
         assert!((60..=65).contains(&(released.len() / 4)), "{} MiB", released.len() / 4);
-    }
-
-    #[test]
-    fn a_checkpoint_follows_the_load_while_the_disk_is_short_of_operations() {
-        let written_mib = |commit_bytes: usize| {
-            let (mut scheduler, mut released) = (DiskScheduler::new(MIB / 4), Vec::new());
-            scheduler.saving_gap = Some(Duration::from_millis(4));
-            scheduler.avoids_bursts = true;
-            let (file, mut chunk) = (opened(), Buffer::with_capacity(MIB));
-            chunk.advance(MIB);
-            for token in 0..1000 {
-                let op =
-                    DiskOp::Write { file: file.clone(), position: 0, bytes: chunk.range(0..MIB) };
-                scheduler.hold(WorkClass::Segments, DiskRequest { owner: 0, token, op });
-            }
-            for now in (1..=250).map(|commit| Instant::new(commit * 4_000_000)) {
-                scheduler.committed(commit_bytes, now);
-                scheduler.tick(now, true, false);
-                scheduler.release(&mut released);
-            }
-            released.len()
-        };
-        assert!((13..=16).contains(&written_mib(5 * MIB / 250)));
-        assert!((103..=106).contains(&written_mib(50 * MIB / 250)));
     }
 
     #[test]

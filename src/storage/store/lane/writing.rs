@@ -6,18 +6,23 @@
 //! earlier bytes are in that log or in a synced segment. Recovery therefore finds no gap, and need
 //! not verify any segment bytes.
 
+use core::time::Duration;
+
+use super::budget::ROUND_TIME_MAX;
 use super::cadence::SyncRound;
-use super::round::{RoundTerms, is_ripe, light_load_bytes, plan_round};
+use super::credit::SAVED_TIME;
+use super::round::{RoundPlan, RoundTerms, is_ripe, light_load_bytes};
 use super::rounds::{DeferredPartition, RoundState, SyncGroup};
 use super::{Handovers, Lack, Lane};
 use crate::io::BLOCK_BYTES;
+use crate::log::Place;
 use crate::planted::{Bug, planted};
 use crate::record::HEADER_BYTES;
 use crate::store::directories::{Directories, FIRST};
 use crate::store::output::Outputs;
 use crate::store::table::PartitionTable;
-use crate::store::{DiskPace, DiskShortage, Owner, StoreConfig};
-use crate::types::Instant;
+use crate::store::{DiskShortage, Owner, StoreConfig};
+use crate::types::{Instant, Position};
 use crate::wal::EntryKind;
 
 /// Limits on the bytes that wait for the next round, as multiples of `commit_bytes_max`. Further
@@ -26,6 +31,9 @@ const PARTITION_COMMITS_MAX: usize = 4;
 const QUEUE_COMMITS_MAX: usize = 16;
 /// A partition that cannot be logged within this number of commits syncs its segment instead.
 const BLOCKED_COMMITS_MAX: u64 = 2;
+/// A sync also writes the partition's logged bytes that its segment lacks. Clients wait for at most
+/// this many times their own bytes; a larger backlog is left to the background.
+const BACKLOG_FACTOR_MAX: u64 = 32;
 
 impl Lane {
     /// Whether the partition's appends are held back until the next round begins.
@@ -84,30 +92,43 @@ impl Lane {
         if queue.slots().is_empty() {
             return false;
         }
-        let (log, pace) = (&self.log, self.budget.pace());
-        let commits = queue.bytes() / config.wal.commit_bytes_max;
+        let (log, pace, credit) = (&self.log, self.budget.pace(), &self.budget.operations);
+        let (commits, count) = (queue.bytes() / config.wal.commit_bytes_max, queue.slots().len());
         let mut commits_max = PARTITION_COMMITS_MAX;
-        if pace.shortage != DiskShortage::Nothing {
+        if pace.shortage == DiskShortage::Bytes && now >= queue.logs_until {
+            let terms = RoundTerms::of(pace, pace.shortage, config.sync_bytes);
+            if is_ripe(queue.bytes(), count, config.sync_bytes)
+                && self.budget.available_operations(now) >= terms.round_operations(count)
+            {
+                return true;
+            }
             // One round at a time, so that rounds grow as the disk slows.
             let is_syncing = queue.syncing.iter().any(|round| round.done < round.slots.len());
             if is_syncing || !queue.logging.is_empty() || !log.has_settled(queue.last_lsn) {
                 return false;
             }
-            if pace.shortage == DiskShortage::Bytes
-                && is_ripe(queue.bytes(), queue.slots().len(), config.sync_bytes)
-            {
-                return true;
-            }
-            commits_max = (commits_max * queue.slots().len()).min(QUEUE_COMMITS_MAX);
+            commits_max = (commits_max * count).min(QUEUE_COMMITS_MAX);
         } else if queue.is_awaited() {
             // Small batches wait for the commit in flight anyway, and may become worth a sync.
             let is_large = |slot| self.rounds.partitions[slot].waiting_bytes >= config.sync_bytes;
             return !log.wal().is_committing() || queue.slots().iter().any(is_large);
         }
-        is_stopping
-            || self.admission.lacks_checkpoint()
-            || commits >= commits_max
-            || queue.has_gathered(now, pace.gap)
+        if is_stopping || self.admission.lacks_checkpoint() || commits >= commits_max {
+            return true;
+        }
+        // The next round probably wants as many operations as the last. Waiting for them costs no
+        // throughput for as long as the disk needs for the round's bytes anyway.
+        let micros =
+            pace.assumed.map_or(0, |it| queue.bytes() as u64 * 1_000_000 / it.bytes_per_second);
+        let latest =
+            queue.last_begin.after(Duration::from_micros(micros).clamp(SAVED_TIME, ROUND_TIME_MAX));
+        let affordable = credit.due(queue.wanted_operations).min(latest);
+        let affordable = affordable.max(credit.due(0));
+        if now < affordable {
+            queue.due = Some(affordable);
+            return false;
+        }
+        queue.has_gathered(now, pace.gap)
     }
 
     fn begin_round(
@@ -128,19 +149,30 @@ impl Lane {
         let enter = |slot: &u32| {
             let it = self.rounds.partitions.get_mut(slot).expect("it is queued");
             it.is_in_round = true;
+            let log = &table[*slot].log;
+            let (end, backlog) = (log.end(), it.waiting_bytes as u64 * BACKLOG_FACTOR_MAX);
+            let position = Position::new(end.position.get().saturating_sub(backlog));
+            let is_behind = !log.has_written(Place { position, ..end });
             // A segment without disk space cannot be synced.
-            (*slot, if table[*slot].log.is_starved() { 0 } else { it.waiting_bytes })
+            (*slot, if log.is_starved() || is_behind { 0 } else { it.waiting_bytes })
         };
         let mut waiting: Vec<_> = queue.slots().iter().map(enter).collect();
-        let terms = RoundTerms::of(DiskPace { shortage, ..pace }, config.sync_bytes);
-        let count = plan_round(terms, &mut waiting);
-        self.budget.meter.round_begun();
+        let terms = RoundTerms::of(pace, shortage, config.sync_bytes);
+        // The syncs on another disk are not the budget's.
+        let is_free = queue.is_on_other_disk;
+        let operations = if is_free { u64::MAX } else { self.budget.available_operations(now) };
+        let RoundPlan { synced: count, gaining } = terms.plan(operations, &mut waiting);
+        queue.wanted_operations = terms.round_operations(if is_free { 0 } else { gaining });
+        self.budget.begin_round(if is_free { 0 } else { terms.operations(count) }, now);
+        if gaining == 0 && round_bytes >= config.wal.commit_bytes_max {
+            queue.logs_until = now.after(ROUND_TIME_MAX);
+        }
         let (synced, logged) = waiting.split_at(count);
         self.rounds.is_streaming &= round_bytes >= light_load_bytes(config.sync_bytes) && count > 0;
         queue.begin(now);
         queue.logging.extend(logged.iter().map(|(slot, _)| *slot));
         // A disk with time to spare lets no partition wait for another.
-        let together = if shortage == DiskShortage::Nothing { 1 } else { count.max(1) };
+        let together = if shortage == DiskShortage::Bytes { count.max(1) } else { 1 };
         for part in synced.chunks(together) {
             self.begin_syncs(index, part.iter().map(|(slot, _)| *slot).collect(), now, table, out);
         }
@@ -158,13 +190,13 @@ impl Lane {
         let queue = &mut self.rounds.queues[queue];
         for slot in slots.iter().copied() {
             let it = self.rounds.partitions.get_mut(&slot).expect("it is in a round");
-            self.budget.meter.skipped_log(std::mem::take(&mut it.waiting_bytes));
+            it.waiting_bytes = 0;
             let (progress, sequence) = (table[slot].log.checkpoint_to_come(), table[slot].sequence);
             let state = it.wants_state.then(|| (sequence, table.next_record_of(slot, &progress)));
             let (batches, block) =
                 (std::mem::take(&mut it.waiting), table[slot].log.partial_block());
             it.group = Some(SyncGroup { batches, progress, block, state, payload_bytes: 0 });
-            table[slot].log.write_whole_blocks(&mut out.queue(Owner::Log(slot)));
+            table[slot].log.write_whole_blocks(0, &mut out.queue(Owner::Log(slot)));
         }
         queue.syncing.push(SyncRound { slots, done: 0, is_written: false, begun: now });
     }
@@ -219,7 +251,7 @@ impl Lane {
         }
         let queue = &self.rounds.queues[self.rounds.partitions[&round.slots[0]].queue];
         if !queue.is_on_other_disk {
-            self.budget.meter.waited(round.begun, now);
+            self.budget.waited(round.begun, now);
         }
         loop {
             let is_done = |slot: &&u32| {

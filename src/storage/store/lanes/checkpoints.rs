@@ -45,7 +45,7 @@ impl Lanes {
     #[inline]
     pub(crate) fn needs_checkpoint(
         &self,
-        lane: LaneIndex,
+        (lane, now): (LaneIndex, Instant),
         is_stopping: bool,
         config: &StoreConfig,
         table: &PartitionTable,
@@ -53,7 +53,7 @@ impl Lanes {
     ) -> bool {
         // A stop repeats checkpoints until all appends are durable, which a hung disk prevents.
         let stops = is_stopping && !self.iter().any(Lane::is_stalled);
-        self[lane].needs_checkpoint(stops, config, table, out)
+        self[lane].needs_checkpoint(now, stops, config, table, out)
     }
 
     /// Leaves the checkpoints that closed lanes want to the first lane.

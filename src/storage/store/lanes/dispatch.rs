@@ -86,6 +86,7 @@ impl Lanes {
         let (source, target) = match owner {
             _ if !loads_device(&request.op) => return None,
             Owner::Wal | Owner::Lane(_) if Wal::writes_zeros(request.token) => {
+                self[LaneIndex::of(owner)].budget_mut().count_zeros(&request.op);
                 return Some((LaneIndex::of(owner), WorkClass::Zeros));
             }
             Owner::Log(slot) => return Some((beside(slot)?, WorkClass::Segments)),

@@ -1,8 +1,7 @@
 //! Tests of a store on a full device, and while it drains earlier write-ahead logs.
 
-mod ceiling;
+mod budget;
 mod following;
-mod gauge;
 mod lanes;
 mod machines;
 mod moves;

@@ -210,27 +210,70 @@ fn default_batches(mut world: World) -> (u64, u64) {
         work = *done;
         DiskPace::default()
     });
-    (work.log_bytes * 100 / (1600 * 15_600), work.operations)
+    (world.store.wal().written().1 * 100 / (1600 * 15_600), work.operations)
+}
+
+fn limit_operations(world: &mut World, operations: u64) {
+    let pace = DiskPace {
+        operations_per_second: core::num::NonZeroU64::new(operations),
+        ..*world.first_lane().budget().pace()
+    };
+    world.store.pace_disks(world.now.instant, &mut |_, _| pace);
+}
+
+/// The disk takes 84 MB/s. Its load rises from a default batch in 2 ms to four in each.
+#[test]
+fn the_first_second_of_a_burst_is_written_about_once_within_the_disk_s_operations() {
+    let mut world = with_real_sizes(Durability::Disk, DiskShortage::Nothing);
+    let mut budget = DiskBudget::new(None);
+    budget.know(DiskRates { bytes_per_second: 84_000_000, operations_per_second: 3000 });
+    let (mut number, mut totals) = (0, Vec::new());
+    for millisecond in 1..=2000 {
+        for _ in 0..if millisecond > 1000 { 4 } else { millisecond % 2 } {
+            let outcome = world.append_of(100 + i64::from(number), number % 16, 0, &[7; 15_600]);
+            assert_eq!(outcome, Outcome::Pending);
+            number += 1;
+        }
+        world.now.instant = world.now.instant.after(Duration::from_millis(1));
+        world.settle();
+        if millisecond % 10 == 0 {
+            let now = world.now.instant;
+            world.store.pace_disks(now, &mut |_, work| DiskPace {
+                shares_syncs: true,
+                ..budget.report(now, ShardId::FIRST, work)
+            });
+            totals.push(budget.total());
+        }
+        assert!(world.store.waiting_appends().0 <= 100, "batches wait at {millisecond} ms");
+    }
+    let (bytes, operations) = (totals[199].0 - totals[99].0, totals[199].1 - totals[99].1);
+    assert!((95..112).contains(&(bytes * 100 / (4000 * 15_600))), "{bytes} bytes");
+    assert!(operations < 2800, "{operations} operations");
 }
 
 #[test]
 fn default_batches_are_written_once_if_the_disk_is_short_of_bytes() {
     let (logged, operations) =
         default_batches(with_real_sizes(Durability::Disk, DiskShortage::Bytes));
-    assert!(logged <= 4 && operations < 800, "{logged} % in {operations} operations");
+    assert!(logged <= 4 && operations < 1400, "{logged} % in {operations} operations");
 }
 
 #[test]
 fn a_disk_that_is_short_of_operations_gets_few_large_writes() {
-    let run = |shortage| default_batches(with_real_sizes(Durability::Disk, shortage)).1;
-    let (usual, few) = (run(DiskShortage::Nothing), run(DiskShortage::Operations));
-    assert!(usual > 700 && few < 120, "{usual} and {few} operations");
+    let run = |operations| {
+        let mut world = with_real_sizes(Durability::Disk, DiskShortage::Operations);
+        limit_operations(&mut world, operations);
+        default_batches(world).1
+    };
+    let (usual, few) = (run(0), run(300));
+    assert!(usual > 700 && few < 250, "{usual} and {few} operations");
 }
 
 #[test]
 fn a_large_log_is_half_full_before_a_checkpoint_if_operations_are_short() {
     for (log_mib, expected_mib) in [(48, 16), (256, 128)] {
         let mut world = with_real_sizes(Durability::Disk, DiskShortage::Operations);
+        limit_operations(&mut world, 300);
         let config = &mut world.store.config;
         (config.wal.bytes_max, config.tail_bytes_max) = (log_mib << 20, 1 << 29);
         (config.checkpoint_bytes, config.first_checkpoint_bytes) = (log_mib << 17, 4 << 20);
@@ -238,6 +281,8 @@ fn a_large_log_is_half_full_before_a_checkpoint_if_operations_are_short() {
         let before = checkpoints(&world);
         for sequence in 1..1000 {
             assert_eq!(world.append_of(9, 0, sequence, &[7; 256 * KIB]), Outcome::Pending);
+            // Appends that wait for room get their commit at once, so no time need pass.
+            world.first_lane().wait_for(Lack::Commit, 0, &mut Outputs::default());
             world.settle();
             if checkpoints(&world) > before {
                 break;
@@ -266,7 +311,7 @@ fn a_retry_during_the_sync_of_its_original_is_answered_with_it() {
 
 #[test]
 fn a_client_with_one_request_in_flight_never_waits_for_the_gap() {
-    let mut world = with_real_sizes(Durability::Disk, DiskShortage::Operations);
+    let mut world = with_real_sizes(Durability::Disk, DiskShortage::Bytes);
     for sequence in 1..20 {
         world.append(0, sequence);
         world.settle();

@@ -1,0 +1,146 @@
+//! A disk's budget, on a model of a disk with limits on its bytes and its operations.
+
+use super::DiskShortage::{Bytes, Nothing, Operations};
+use super::*;
+
+const MB: u64 = 1_000_000;
+const REPORT: Duration = Duration::from_millis(10);
+const REPORTS_PER_SECOND: u64 = 100;
+
+fn rates(megabytes: u64, operations_per_second: u64) -> DiskRates {
+    DiskRates { bytes_per_second: megabytes * MB, operations_per_second }
+}
+
+struct Disk {
+    budget: DiskBudget,
+    now: Instant,
+}
+
+impl Disk {
+    fn known(rates: DiskRates) -> Self {
+        let mut it = Self::unknown(None);
+        it.budget.know(rates);
+        it
+    }
+
+    fn unknown(fixed: Option<DiskShortage>) -> Self {
+        Self { budget: DiskBudget::new(fixed), now: Instant::new(1 << 50) }
+    }
+
+    /// Each of `shards` reports an equal part of `load` MB/s, which the disk takes at the rates
+    /// `taken`, with long waits for a percentage of the time. Returns the first shard's pace.
+    fn run(
+        &mut self,
+        millis: u64,
+        shards: u16,
+        load: u64,
+        taken: DiskRates,
+        waits: u32,
+    ) -> DiskPace {
+        let part = |rate: u64| rate / REPORTS_PER_SECOND / u64::from(shards);
+        let work = DiskWork {
+            operations: part(taken.operations_per_second),
+            written_bytes: part(taken.bytes_per_second),
+            appended_bytes: part(load * MB),
+            waited: REPORT / 100 * waits,
+            ..DiskWork::default()
+        };
+        let mut pace = DiskPace::default();
+        for _ in 0..millis * REPORTS_PER_SECOND / 1000 {
+            self.now = self.now.after(REPORT);
+            for shard in (0..shards).rev() {
+                pace = self.budget.report(self.now, ShardId::new(shard), &work);
+            }
+        }
+        pace
+    }
+
+    fn calm(&mut self, millis: u64, load: u64) -> DiskPace {
+        self.run(millis, 1, load, rates(load, 100), 0)
+    }
+}
+
+#[test]
+fn each_burst_is_written_once_from_its_second_report_on_and_needs_no_wait_for_that() {
+    for megabytes in [20, 60, 125, 200, 3000] {
+        let mut disk = Disk::known(rates(megabytes, 3000));
+        for _ in 0..3 {
+            assert_eq!(disk.calm(12_000, megabytes * 15 / 100).shortage, Nothing);
+            assert_eq!(disk.calm(20, megabytes * 3 / 4).shortage, Bytes);
+            assert_eq!(disk.calm(8000, megabytes * 3 / 4).shortage, Bytes);
+        }
+    }
+}
+
+#[test]
+fn a_disk_that_is_not_known_yet_is_taken_for_a_slow_one() {
+    let mut disk = Disk::unknown(None);
+    assert_eq!(disk.calm(1000, 45).shortage, Bytes);
+    disk.budget.know(rates(2000, 50_000));
+    assert_eq!(disk.calm(300, 45).shortage, Nothing);
+}
+
+#[test]
+fn the_shards_divide_the_operations_and_one_takes_what_the_others_leave() {
+    for (shards, used, own) in [(1, 2700, 2700), (9, 2700, 300), (9, 900, 1900)] {
+        let pace = Disk::known(rates(100, 3000)).run(1000, shards, 9, rates(18, used), 0);
+        assert_eq!(pace.operations_per_second.unwrap().get(), own);
+        assert_eq!(pace.shortage, if used > 2000 { Operations } else { Nothing });
+        assert_eq!(pace.wants_few_logs, used > 2000);
+    }
+}
+
+#[test]
+fn background_work_gets_what_the_load_leaves_and_no_limit_without_producers() {
+    let mut disk = Disk::known(rates(160, 3000));
+    let mut left =
+        |load| disk.calm(3000, load).maintenance_bytes_per_second.map(|it| it.get() / MB);
+    assert_eq!([8, 100, 150, 0].map(&mut left), [Some(127), Some(31), Some(10), None]);
+}
+
+#[test]
+fn one_stall_changes_nothing_however_long_it_is() {
+    let mut disk = Disk::known(rates(500, 20_000));
+    for millis in [200, 400, 5000] {
+        disk.calm(1000, 50);
+        disk.run(millis, 1, 0, DiskRates::default(), 100);
+        assert_eq!(disk.calm(400, 50).assumed, Some(rates(500, 20_000)));
+    }
+}
+
+#[test]
+fn a_saturated_disk_lowers_its_bytes_and_remembers_that_at_the_next_burst() {
+    let mut disk = Disk::known(rates(2000, 50_000));
+    let pace = disk.run(1000, 1, 50, rates(100, 2000), 90);
+    assert_eq!((pace.shortage, pace.assumed.unwrap().operations_per_second), (Bytes, 50_000));
+    assert!((90..110).contains(&(pace.assumed.unwrap().bytes_per_second / MB)), "{pace:?}");
+    assert_eq!(disk.calm(60_000, 15).shortage, Nothing);
+    assert_eq!(disk.calm(30, 75).shortage, Bytes);
+    assert_eq!(disk.calm(600_000, 1).assumed, Some(rates(2000, 50_000)));
+}
+
+#[test]
+fn operations_fall_only_if_the_bytes_fall_further_and_soon_recover() {
+    let operations = |pace: DiskPace| pace.assumed.unwrap().operations_per_second;
+    let mut disk = Disk::known(rates(2000, 50_000));
+    assert_eq!(operations(disk.run(2000, 1, 56, rates(112, 300), 100)), 50_000);
+    assert!((290..310).contains(&operations(disk.run(1000, 1, 5, rates(5, 300), 100))));
+    assert_eq!(operations(disk.calm(40_000, 1)), 50_000);
+}
+
+#[test]
+fn a_disk_with_long_latencies_that_keeps_up_keeps_its_rates() {
+    let pace = Disk::known(rates(200, 300)).run(60_000, 1, 5, rates(10, 100), 40);
+    assert_eq!((pace.shortage, pace.assumed), (Nothing, Some(rates(200, 300))));
+}
+
+#[test]
+fn the_operator_s_bottleneck_holds_under_any_load() {
+    for fixed in [Nothing, Bytes, Operations] {
+        let mut disk = Disk::unknown(Some(fixed));
+        let (light, heavy) = (disk.calm(1000, 1), disk.calm(1000, 90));
+        assert_eq!([light.shortage, heavy.shortage], [fixed; 2]);
+        assert!(light.gap.is_zero());
+        assert_eq!(heavy == DiskPace::default(), fixed == Nothing);
+    }
+}
