@@ -5,7 +5,9 @@ use clap::Args;
 use super::activity::Activity;
 use crate::cli::CliError;
 use crate::cli::bucket_access::BucketAccess;
+use crate::cli::migrate::import_options;
 use crate::cli::output::print;
+use crate::prng::Prng;
 use crate::tier::{BucketOwner, ClusterKeys, OwnerStamp, Precondition};
 
 /// Make a cluster the owner of its prefix in the bucket
@@ -65,8 +67,8 @@ pub(super) fn run(args: &ClaimArgs) -> Result<(), CliError> {
         );
     }
     let unchanged = before.owner.map_or(Precondition::Absent, |it| Precondition::Unchanged(it.1));
-    store
-        .put(&keys.owner(), BucketOwner::released(args.stamp.claimed()).encode(), unchanged)
-        .map_err(failed)?;
+    let random = Prng::new(import_options(false, false).seed).next_u64();
+    let claim = BucketOwner::released(args.stamp.claimed(random as u32));
+    store.put(&keys.owner(), claim.encode(), unchanged).map_err(failed)?;
     print("claimed: the cluster with that stamp continues within a few seconds\n")
 }

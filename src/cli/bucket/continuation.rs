@@ -9,7 +9,7 @@ use super::{folder, read_manifest};
 use crate::cli::CliError;
 use crate::cli::bucket_access::BucketAccess;
 use crate::cli::output::print;
-use crate::tier::{Manifest, ObjectStore, PartitionKeys, TierConflict};
+use crate::tier::{GivenUpRecords, Manifest, ObjectStore, PartitionKeys, TierConflict};
 use crate::types::Offset;
 
 /// Let a partition's uploads continue although its leader disagrees with the bucket
@@ -70,7 +70,7 @@ pub(super) fn run(args: &ContinueArgs) -> Result<(), CliError> {
     if let Some(manifest) = current.as_ref().filter(|_| args.execute) {
         check_conflict(args, &*store, manifest)?;
     }
-    let effect = match current.map(|it| (at.cmp(&it.end), it.end)) {
+    let effect = match current.as_ref().map(|it| (at.cmp(&it.end), it.end)) {
         None => {
             "there is no manifest: the leader builds one from the folder's segments, or begins \
                  with its local log"
@@ -83,7 +83,18 @@ pub(super) fn run(args: &ContinueArgs) -> Result<(), CliError> {
         Some((Ordering::Greater, end)) => format!("consumers skip the offsets from {end} to {at}"),
     };
     let outcome = if args.execute {
+        let folder = args.folder.folder();
+        let listing =
+            store.list(&folder).map_err(|error| failure!("cannot list {folder}: {error}"))?;
+        let given_up = current.map(|it| GivenUpRecords::by_cut(&it, at, &listing));
+        // The manifest comes first, so that a refused write gives nothing up.
         next.replace(&*store, &args.folder, version).map_err(CliError::Message)?;
+        given_up.unwrap_or_default().write(&*store, &args.folder).map_err(|error| {
+            failure!(
+                "the leader continues, but the records that it gives up could not be marked in \
+                 {folder}: {error}. Do not put an earlier manifest back there"
+            )
+        })?;
         "the leader continues within remote.log.manager.task.interval.ms"
     } else {
         "nothing was changed: add --execute to continue"

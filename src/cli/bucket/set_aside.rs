@@ -13,7 +13,8 @@ use crate::cli::json::Json;
 use crate::cli::output::print_rows;
 use crate::cli::{CliError, timestamp};
 use crate::tier::{
-    BucketDone, ChunkedObject, FolderSurvey, ObjectStore, PartitionKeys, RemoteSegment, SegmentMeta,
+    BucketDone, ChunkedObject, FolderSurvey, GivenUpRecords, ObjectStore, PartitionKeys,
+    RemoteSegment, SegmentMeta,
 };
 use crate::types::{ColdSort as _, Uuid};
 
@@ -88,7 +89,8 @@ fn visit(
     let (folder, missing) = (keys.folder(), format!("the object {} is missing", keys.manifest()));
     let (current, version) = read_manifest(store, keys)?.ok_or(missing)?;
     let now = crate::cli::timestamp::now();
-    let survey = FolderSurvey::run(store, keys, &list(store, &folder)?, &current, now);
+    let listing = list(store, &folder)?;
+    let survey = FolderSurvey::run(store, keys, &listing, &current, now);
     let mut segments = survey.map_err(|error| format!("cannot read {folder}: {error}"))?.complete;
     segments.extend_from_slice(&current.set_aside);
     segments.cold_sort_by_key(|it| (it.name.base_offset, Reverse((it.name, it.end_offset))));
@@ -96,7 +98,11 @@ fn visit(
     let (mut next, mut rows) = (current.clone(), Vec::new());
     for segment in &segments {
         let state = match next.bring_back(segment) {
-            true if args.bring_back => "brought back",
+            true if args.bring_back => {
+                GivenUpRecords::revoke(store, keys, &listing, segment.name)
+                    .map_err(|error| format!("cannot change {folder}: {error}"))?;
+                "brought back"
+            }
             true => "in a hole",
             false if current.set_aside.contains(segment) => "offsets reused",
             false => continue,

@@ -3,8 +3,8 @@
 
 use crate::config::{BrokerSettings, TIERED_TOPIC, TopicSettings, asks_for_tiering};
 use crate::metadata::{
-    BUCKET_ACTIVATIONS, BUCKET_DELETED, BUCKET_OWNER, BucketDeletion, Image, MetadataRecord, Topic,
-    newly_tiered_name, refill_name, resource_type,
+    BUCKET_ACTIVATIONS, BUCKET_DEACTIVATED, BUCKET_DELETED, BUCKET_OWNER, BucketDeletion, Image,
+    MetadataRecord, Topic, newly_tiered_name, refill_name, resource_type,
 };
 
 /// Puts the verdicts before `records`, so that no broker sees a change without its verdict.
@@ -29,6 +29,14 @@ pub(super) fn prepend(image: &Image, settings: &BrokerSettings, records: &mut Ve
                     topic.filter(|it| !asks_for_tiering(&it.settings) && !is_replaced(it.id));
                 verdicts.extend(topic.into_iter().flat_map(|it| of_activation(image, it)));
             }
+            MetadataRecord::Setting {
+                resource_type: resource_type::TOPIC, resource, name, ..
+            } if name == TIERED_TOPIC => {
+                let is_removed = |id| records.contains(&MetadataRecord::TopicRemoval { id });
+                let topic = image.topic_named(resource);
+                let topic = topic.filter(|it| asks_for_tiering(&it.settings) && !is_removed(it.id));
+                verdicts.extend(topic.and_then(|it| of_deactivation(image, it)));
+            }
             _ => {}
         }
     }
@@ -45,8 +53,14 @@ fn of_activation(image: &Image, topic: &Topic) -> Vec<MetadataRecord> {
     names_of(topic).map(|name| MetadataRecord::bucket_setting(&name, count.clone())).collect()
 }
 
+fn of_deactivation(image: &Image, topic: &Topic) -> Option<MetadataRecord> {
+    let value = format!("{} {}", image.activation(topic.id), image.bucket_setting(BUCKET_OWNER)?);
+    Some(MetadataRecord::bucket_setting(&format!("{BUCKET_DEACTIVATED}{}", topic.id), value))
+}
+
 fn of_deletion(image: &Image, settings: &BrokerSettings, topic: &Topic) -> Vec<MetadataRecord> {
     let names = names_of(topic).chain(topic.states().map(|(id, _)| refill_name(id)));
+    let names = names.chain([format!("{BUCKET_DEACTIVATED}{}", topic.id)]);
     let stored = names.filter(|name| image.bucket_setting(name).is_some());
     let mut records = Vec::from_iter(stored.map(|it| MetadataRecord::bucket_setting_removal(&it)));
     // A topic keeps the setting when tiering is turned off.

@@ -24,6 +24,9 @@ pub const BUCKET_DELETED: &str = "millstream.bucket.deleted.";
 pub const BUCKET_NEW: &str = "millstream.bucket.new.";
 /// Followed by a topic's id: see [`Image::activation`].
 pub const BUCKET_ACTIVATIONS: &str = "millstream.bucket.activations.";
+/// Followed by a topic's id: the [`Image::activation`] that was last turned off, a space, and the
+/// value of [`BUCKET_OWNER`] at that moment.
+pub const BUCKET_DEACTIVATED: &str = "millstream.bucket.deactivated.";
 /// Followed by `TOPIC_ID:PARTITION`: the epoch from which a partition that has lost local records
 /// continues after those in the bucket. Its leader sends a [`RefillReport`], and a
 /// [`LogCut`](super::LogCut) then takes the setting's place.

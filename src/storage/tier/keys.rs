@@ -118,7 +118,10 @@ pub struct SegmentName {
 impl SegmentName {
     /// The segment to which an object belongs; `None` if the name is not one that an upload makes.
     pub fn of_object(name: &str) -> Option<Self> {
-        let stem = SUFFIXES.iter().find_map(|suffix| name.strip_suffix(suffix))?;
+        Self::parse(SUFFIXES.iter().find_map(|suffix| name.strip_suffix(suffix))?)
+    }
+
+    pub(super) fn parse(stem: &str) -> Option<Self> {
         let mut parts = stem.split('-');
         let parsed = Self {
             base_offset: Offset::new(parts.next()?.parse().ok()?),

@@ -6,6 +6,7 @@ mod backup;
 mod bucket;
 mod comparison;
 mod envelope;
+mod given_up;
 mod history;
 mod keys;
 mod leader;
@@ -31,6 +32,7 @@ pub use self::bucket::{
     ObjectWriter, Precondition, RangeRead, perform,
 };
 pub use self::comparison::{Likeness, SegmentComparison};
+pub use self::given_up::GivenUpRecords;
 pub use self::history::{
     EndMark, EndMarks, HistoryListing, HistoryRound, HistoryWriter, LeaderEnd, OffsetsVersion,
     VersionName,

@@ -3,6 +3,7 @@
 use core::ops::Range;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::given_up::GivenUpRecords;
 use super::{
     BucketDone, BucketError, BucketOp, Manifest, ObjectStore, PageName, PartitionKeys,
     RemoteSegment, SegmentMeta, SegmentName, perform,
@@ -20,6 +21,9 @@ pub struct FolderSurvey {
     pub(super) epochs: BTreeMap<SegmentName, LeaderEpochs>,
     /// Segments that lack an object or have unreadable metadata. Their end offsets are unknown.
     pub incomplete: Vec<SegmentName>,
+    pub(super) given_up: GivenUpRecords,
+    /// The first offset at which the manifest serves such records. It is then an earlier version.
+    pub(super) given_up_from: Option<Offset>,
     pub(super) unnamed_pages: BTreeSet<PageName>,
     /// Set if the pages were not all read. The survey then has only the segments after them.
     pub(super) is_partial: bool,
@@ -51,7 +55,16 @@ impl FolderSurvey {
         let (unread, incomplete) = objects.keys().partition(|name| objects[*name].len() == 2);
         let is_partial = manifest.paged.is_some();
         let pages = listing.iter().filter_map(|it| PageName::of_object(it)).filter(|_| !is_partial);
-        Self { unread, incomplete, unnamed_pages: pages.collect(), is_partial, ..Self::default() }
+        let given_up = GivenUpRecords::of_listing(listing);
+        Self {
+            unread,
+            incomplete,
+            given_up_from: given_up.first_in(manifest),
+            given_up,
+            unnamed_pages: pages.collect(),
+            is_partial,
+            ..Self::default()
+        }
     }
 
     /// The survey of a root whose `pages` are intact and have these `segments`.
@@ -91,6 +104,27 @@ impl FolderSurvey {
             epoch < segment.name.leader_epoch
                 && from.max(offsets.start) < segment.end_offset.min(offsets.end)
         })
+    }
+
+    /// Whether an unnamed segment has records of another history than the manifest's, after the log
+    /// start.
+    pub(super) fn contradicts(&self, root: &Manifest, segment: &RemoteSegment) -> bool {
+        let offsets = segment.name.base_offset.max(root.start)..segment.end_offset.min(root.end);
+        let has_other_epoch = |own: &LeaderEpochs| {
+            let changes = own.entries().iter().chain(root.epochs.entries());
+            changes.map(|it| it.1.max(offsets.start)).filter(|it| *it < offsets.end).any(|offset| {
+                own.epoch_at(offset).zip(root.epochs.epoch_at(offset)).is_some_and(|(a, b)| a != b)
+            })
+        };
+        !offsets.is_empty()
+            && (self.given_up.kept(segment) != *segment
+                || self.epochs.get(&segment.name).is_some_and(has_other_epoch))
+    }
+
+    /// The complete segments, without the records that were given up.
+    pub(super) fn adoptable(&self) -> Vec<RemoteSegment> {
+        let kept = self.complete.iter().map(|segment| self.given_up.kept(segment));
+        kept.filter(RemoteSegment::is_possible).collect()
     }
 
     /// Makes all requests, and blocks meanwhile.

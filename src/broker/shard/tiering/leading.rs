@@ -209,6 +209,7 @@ impl TieringHost<'_> {
             incarnation: tiering.ownership.incarnation(),
             is_outrun: tiering.ownership.is_outrun(),
             activation: image.activation(id.topic),
+            was_turned_off: tiering.ownership.has_turned_off(image, id.topic),
             has_untiered_replicas: image.partition(id).is_some_and(|it| it.replicas.len() > 1)
                 && image.is_newly_tiered(id),
             last_cut: image.log_cuts(id).last().map(|cut| cut.epoch),

@@ -7,8 +7,8 @@ use super::{Recipient, TieringHost};
 use crate::config::{BucketLocation, TierMode, asks_for_tiering};
 use crate::controller::BucketSwap;
 use crate::metadata::{
-    BUCKET_FULL, BUCKET_MATCHED, BUCKET_OWNER, BUCKET_PLACE, BUCKET_REPLACED, FORMAT_11_LEVEL,
-    Image, MILLSTREAM_REPLICATION, NO_LEADER,
+    BUCKET_DEACTIVATED, BUCKET_FULL, BUCKET_MATCHED, BUCKET_OWNER, BUCKET_PLACE, BUCKET_REPLACED,
+    FORMAT_11_LEVEL, Image, MILLSTREAM_REPLICATION, NO_LEADER,
 };
 use crate::record::crc32c;
 use crate::tier::{
@@ -83,6 +83,16 @@ impl Ownership {
     /// 0 while a broker of format 10 keeps the cluster from having a stamp.
     pub(super) fn incarnation(&self) -> u64 {
         self.stamps.map_or(0, |it| it.current.incarnation())
+    }
+
+    /// See [`TierFacts::was_turned_off`](crate::tier::TierFacts::was_turned_off).
+    pub(super) fn has_turned_off(&self, image: &Image, topic: Uuid) -> bool {
+        let stored = image.bucket_setting(&format!("{BUCKET_DEACTIVATED}{topic}"));
+        let Some((ended, stamps)) = stored.and_then(|it| it.split_once(' ')) else { return false };
+        ended.parse::<u64>().is_ok_and(|ended| ended < image.activation(topic))
+            && OwnerStamps::parse(stamps)
+                .is_some_and(|it| it.current.incarnation() == self.incarnation())
+            && self.is_prefix_foreign() != Some(true)
     }
 
     /// Whether the cluster has ever owned a prefix.

@@ -5,7 +5,8 @@
 //! agree on a record's epoch agree on all earlier records. The sources are therefore ranked: first the
 //! local log, then the uploads of each leader, the latest first. The manifest has the rank of the
 //! leader that wrote it. A source counts up to the first offset at which a higher one contradicts it.
-//! What remains is one history, so any of its segments may serve an offset.
+//! What remains is one history, so any of its segments may serve an offset. Records that an operator
+//! has given up do not count at all.
 
 use core::cmp::Reverse;
 use core::ops::Range;
@@ -170,7 +171,7 @@ impl Manifest {
         local: Option<&LocalLog<'_>>,
     ) -> (Offset, Vec<RemoteSegment>) {
         let (mut uploaded, mut in_log) = (KnownEpochs::default(), KnownEpochs::default());
-        let mut unnamed = survey.complete.clone();
+        let mut unnamed = survey.adoptable();
         if let Some(LocalLog { leader_epoch, offsets, epochs }) = local {
             in_log.add(&runs(epochs, offsets.clone(), *leader_epoch), offsets.end);
             // Only a copy of the cluster can have had a later leader.
@@ -186,7 +187,8 @@ impl Manifest {
         uploaded.add_uploads(later, survey, &in_log);
         // The local log alone sets no named record aside: that needs a permit.
         let own = runs(&self.epochs, self.start..self.end, self.leader_epoch);
-        let end = uploaded.contradiction(&own).unwrap_or(self.end);
+        let ends = [uploaded.contradiction(&own), survey.given_up_from];
+        let end = ends.into_iter().flatten().min().unwrap_or(self.end);
         uploaded.add(&own, end);
         uploaded.add_uploads(earlier, survey, &in_log);
         unnamed.retain(RemoteSegment::is_possible);
@@ -209,7 +211,9 @@ impl Manifest {
     pub(super) fn adoption_of_all(&self, survey: &FolderSurvey) -> Adoption {
         let (end, mut unnamed) = self.winning_history(survey, None);
         // The manifest's leader may have cut the log at its end, and uploaded nothing since.
-        unnamed.retain(|segment| segment.name.leader_epoch >= self.leader_epoch);
+        // The leader of a history that was given up outranks no other.
+        let is_given_up = survey.given_up_from.is_some();
+        unnamed.retain(|segment| is_given_up || segment.name.leader_epoch >= self.leader_epoch);
         let last = unnamed.iter().map(|segment| segment.end_offset).max().unwrap_or(end);
         let mut adoption = self.adoption(unnamed, end..last);
         adoption.segments.truncate(adoption.unbroken().0);

@@ -24,7 +24,9 @@ impl TierLeader {
             (self.standing, self.is_doubted) = (Standing::Absent, false);
             return;
         };
-        if manifest.has_ended(facts.incarnation, facts.activation) {
+        if manifest.has_ended(facts.incarnation, facts.activation)
+            || (facts.may_write && manifest.may_have_ended(facts))
+        {
             // It may have been put back after later uploads, so only the sweep deletes its segments.
             manifest.restart(manifest.start, true);
             self.give_up_claim();
@@ -59,8 +61,9 @@ impl TierLeader {
         self.has_claimed |= is_own;
         self.has_agreed |= is_own;
         if self.version.as_ref() != Some(&version) || manifest.is_closed {
-            self.is_doubted =
-                self.standing == Standing::Unclaimed && self.may_be_superseded(&manifest, facts);
+            self.is_doubted = (!is_own && manifest.is_inherited(facts.incarnation))
+                || (self.standing == Standing::Unclaimed
+                    && self.may_be_superseded(&manifest, facts));
         }
         self.agreed_end = is_own.then_some(manifest.end).or(self.agreed_end);
         (self.manifest, self.version) = (Some(manifest), Some(version));
@@ -134,7 +137,11 @@ impl TierLeader {
         let (partition, mut next) = (facts.partition, self.manifest.clone().expect("it is read"));
         let (start, mut notes) = (partition.log.start_offset(), Vec::new());
         let closes = self.must_close || !partition.settings.tiering.is_on();
-        self.awaits_permission = false;
+        self.awaits_permission = self.awaits_ownership;
+        if self.awaits_ownership {
+            self.has_looked = true;
+            return facts.may_write.then(|| self.read(facts)).flatten();
+        }
         if next.writer == NO_WRITER && !next.is_closed {
             // An operator's hole must not cover local records, which would be deleted as uploaded.
             let uploaded_end = next.segments.last().map_or(next.start, |it| it.end_offset);
@@ -178,6 +185,7 @@ impl TierLeader {
         (self.conflict, self.has_matched) = (None, true);
         self.may_claim(facts).then_some(())?;
         self.problems.append(&mut notes);
+        self.keep_inherited_uploads(&mut next, facts);
         self.writer = writer_in(facts.incarnation, self.writer);
         self.write(next, None, facts)
     }

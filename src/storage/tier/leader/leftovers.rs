@@ -41,7 +41,9 @@ impl Leftovers {
             let is_in_log =
                 end <= log_end && survey.covers(manifest, name.base_offset, end.min(manifest.end));
             let is_covered = end <= manifest.end && survey.covers(manifest, name.base_offset, end);
-            if segment.is_some_and(|it| survey.may_supersede(manifest, &it)) {
+            let may_differ =
+                |it| survey.may_supersede(manifest, &it) || survey.contradicts(manifest, &it);
+            if segment.is_some_and(may_differ) {
                 sorted.unique.extend(segment);
             } else if is_covered || (manifest.is_closed && is_in_log) {
                 sorted.garbage.insert(name);

@@ -25,8 +25,20 @@ impl Manifest {
         self.writer != NO_WRITER && self.writer == writer_in(incarnation, self.writer)
     }
 
+    /// Whether another incarnation or an operator has written it, so that its folder may have two
+    /// histories with the same epochs. Releases before format 16 name no incarnation.
+    pub(super) fn is_inherited(&self, incarnation: u64) -> bool {
+        self.activation != 0 && !self.is_closed && !self.is_of(incarnation)
+    }
+
+    /// Whether its records are deleted, provided that this cluster owns the prefix. No incarnation
+    /// returns, so another one's manifest is then older than any order of this one.
+    pub(super) fn may_have_ended(&self, facts: &TierFacts<'_>) -> bool {
+        facts.was_turned_off && self.writer != NO_WRITER && self.is_inherited(facts.incarnation)
+    }
+
     /// Whether tiering was turned off since it was written, which has deleted its records. Another
-    /// incarnation's metadata may have counted differently, so its manifest proves nothing.
+    /// incarnation's metadata may have counted differently, so its count proves nothing.
     pub(in crate::tier) fn has_ended(&self, incarnation: u64, activation: u64) -> bool {
         self.is_of(incarnation) && (1..activation).contains(&self.activation)
     }

@@ -65,6 +65,8 @@ pub struct TierFacts<'a> {
     pub is_outrun: bool,
     /// Counts the times that the topic has been tiered, from 1 on.
     pub activation: u64,
+    /// Set if this incarnation has turned tiering off and on again, unless it is known to be replaced.
+    pub was_turned_off: bool,
     /// Set until the first upload of a partition that had several replicas when it became tiered.
     pub has_untiered_replicas: bool,
     /// The epoch of the last leader that has continued a shortened log.
@@ -149,6 +151,8 @@ pub struct TierLeader {
     awaits_permission: bool,
     /// Set while the folder may have a later history than the manifest, which is then not read by.
     is_doubted: bool,
+    /// Set while the manifest's records are deleted if this cluster still owns the prefix.
+    awaits_ownership: bool,
     /// Set once an upload has begun.
     has_uploaded: bool,
     /// The log end offset before this leader's first append.
@@ -215,6 +219,7 @@ impl TierLeader {
             has_matched: false,
             awaits_permission: false,
             is_doubted: false,
+            awaits_ownership: false,
             has_uploaded: false,
             inherited_end: log_end,
             agreed_end: None,
@@ -249,7 +254,8 @@ impl TierLeader {
 
     /// The manifest to read by. `None` until it is known, and while it is about to be replaced.
     pub fn manifest(&self) -> Option<&Manifest> {
-        self.manifest.as_ref().filter(|it| !it.is_closed && !self.must_close && !self.is_doubted)
+        let is_withheld = self.must_close || self.is_doubted || self.awaits_ownership;
+        self.manifest.as_ref().filter(|it| !it.is_closed && !is_withheld)
     }
 
     /// The manifest, once it is known to agree with this leader's log.
@@ -354,6 +360,7 @@ impl TierLeader {
         // Tiering may have been turned off and on again between two images.
         let has_ended = |it: &Manifest| it.has_ended(facts.incarnation, facts.activation);
         self.must_close |= !facts.is_read_only && self.manifest.as_ref().is_some_and(has_ended);
+        self.awaits_ownership = self.manifest.as_ref().is_some_and(|it| it.may_have_ended(facts));
         self.note_waiting(facts);
         self.deadline().filter(|due| *due <= now)?;
         let half = facts.settings.interval / 2;
@@ -368,6 +375,7 @@ impl TierLeader {
         match self.standing {
             _ if facts.is_read_only => self.follow_source(facts),
             Standing::Unused if !facts.partition.settings.tiering.is_on() => None,
+            Standing::Fenced if self.is_doubted => self.search_while_fenced(facts),
             Standing::Unread | Standing::Unused | Standing::Fenced | Standing::Borrowed => {
                 self.read(facts)
             }

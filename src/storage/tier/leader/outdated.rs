@@ -2,7 +2,7 @@
 //!
 //! An operator may have put an earlier version back, or tiering was turned off and on again while the
 //! bucket was away. A search of the folder is costly, so it precedes a claim only if the manifest does
-//! not lead up to the local log.
+//! not lead up to the local log, or is not this incarnation's.
 
 use core::ops::ControlFlow::{self, Break, Continue};
 
@@ -56,7 +56,7 @@ impl TierLeader {
         if next.is_closed && start <= next.end.max(partition.tier.untiered_start) {
             next.restart(start, false);
         }
-        if !self.is_doubted && next.end >= start {
+        if !self.is_doubted && next.end >= start && !next.is_inherited(facts.incarnation) {
             return Continue(());
         }
         let lacks_records = facts.is_held && self.divergence(next, facts).is_some();
@@ -110,6 +110,28 @@ impl TierLeader {
             ));
         }
         Continue(())
+    }
+
+    /// A fenced leader cannot correct the manifest, so it reads by it only if none of its records were
+    /// given up.
+    pub(super) fn search_while_fenced(&mut self, facts: &TierFacts<'_>) -> Option<TierStep> {
+        let Some(survey) = self.survey.take() else { return self.begin_survey() };
+        self.is_doubted =
+            survey.given_up_from.is_some() || (survey.is_partial && !survey.given_up.is_empty());
+        self.read(facts)
+    }
+
+    /// Sets the unnamed segments of another incarnation aside. Their epochs cannot show that this log
+    /// has the same records, and no later sweep knows whose they are.
+    pub(super) fn keep_inherited_uploads(&mut self, next: &mut Manifest, facts: &TierFacts<'_>) {
+        let Some(survey) = self.survey.as_ref().filter(|_| next.is_inherited(facts.incarnation))
+        else {
+            return;
+        };
+        let named = next.names();
+        let unnamed = survey.complete.iter().filter(|it| !named.contains(&it.name));
+        self.leftovers.unique = unnamed.filter(|it| it.end_offset > next.start).copied().collect();
+        next.set_aside.extend_from_slice(&self.leftovers.unique);
     }
 
     /// Stores the latest history for a log that is to begin after it. A claim would say that this

@@ -15,7 +15,10 @@ const INTERVALS_PER_SWEEP: u32 = 120;
 impl TierLeader {
     pub(super) fn keep_up(&mut self, facts: &TierFacts<'_>) -> Option<TierStep> {
         let (now, log) = (facts.now.instant, &facts.partition.log);
-        if self.manifest().is_some_and(|it| it.end < log.start_offset()) {
+        // Each write has to name the present incarnation.
+        if self.manifest().is_some_and(|it| it.end < log.start_offset())
+            || self.manifest.as_ref().is_some_and(|it| !it.is_of(facts.incarnation))
+        {
             self.give_up_claim();
             return self.read(facts);
         }

@@ -137,7 +137,7 @@ impl OwnerKeeper {
         self.seen.take_if(|it| it.0 != stamp);
         let free_at = self.seen.get_or_insert((stamp, facts.now.instant)).1.after(2 * period);
         let own = match facts.stamps? {
-            own if own.current.claimed() == stamp => OwnerStamps { current: stamp, ..own },
+            own if stamp.is_claim_for(own.current) => OwnerStamps { current: stamp, ..own },
             own => Some(own).filter(|it| it.current == stamp || it.previous == Some(stamp))?,
         };
         let is_keeper = self.written == Some(stamp) || self.proposed == Some(own.current);

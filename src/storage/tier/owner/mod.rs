@@ -43,9 +43,23 @@ pub struct OwnerStamp {
 impl OwnerStamp {
     /// The stamp that `bucket claim` writes for the cluster that has this one. It begins an
     /// incarnation, so that the former owner counts as replaced even if it is a copy of the new one.
+    ///
+    /// The low half of the incarnation is that of the token, by which the cluster recognizes its claim.
+    /// The high half is `random`, because a stopped cluster and its copy have the same stamp.
     #[must_use]
-    pub fn claimed(self) -> Self {
-        Self { incarnation: self.token, counter: self.counter + 1, token: self.incarnation }
+    pub fn claimed(self, random: u32) -> Self {
+        let incarnation = u64::from(random) << 32 | u64::from(self.token as u32);
+        Self { incarnation, counter: self.counter + 1, token: self.incarnation }
+    }
+
+    /// Whether `bucket claim` has written this stamp for the cluster that has `own`.
+    fn is_claim_for(self, own: Self) -> bool {
+        self == own.claimed((self.incarnation >> 32) as u32)
+    }
+
+    /// Whether this stamp is such a claim, or a renewal of one.
+    fn follows_claim_for(self, own: Self) -> bool {
+        self.incarnation as u32 == own.token as u32
     }
 
     pub fn incarnation(self) -> u64 {

@@ -160,7 +160,7 @@ fn an_empty_cluster_needs_an_operator_and_then_replaces_the_owner() {
     let mut empty = world.start(None);
     world.run(600, &mut [&mut empty]);
     empty.assert_kept_out(&OwnerDoubt::Foreign);
-    let claim = BucketOwner::released(empty.facts.stamps.unwrap().current.claimed());
+    let claim = BucketOwner::released(empty.facts.stamps.unwrap().current.claimed(7));
     world.objects.insert(KEYS.owner(), claim.encode());
     world.run(20, &mut [&mut lost, &mut empty]);
     assert!(empty.may_change() && !lost.may_change());
@@ -172,7 +172,7 @@ fn the_claim_of_a_backup_replaces_the_original() {
     let (mut world, mut original) = World::with_owner(20);
     let stamps = original.facts.stamps;
     world.run(60, &mut [&mut original]);
-    let claim = BucketOwner::released(stamps.unwrap().current.claimed());
+    let claim = BucketOwner::released(stamps.unwrap().current.claimed(7));
     world.objects.insert(KEYS.owner(), claim.encode());
     let mut backup = world.start(stamps);
     world.run(40, &mut [&mut original, &mut backup]);
@@ -277,7 +277,7 @@ fn a_copy_of_a_stopped_owner_needs_a_claim() {
         world.run(600, &mut [&mut copy]);
         assert!(copy.watch.is_stranded(&copy.facts) && !copy.has_ever_changed);
         assert_eq!(world.objects, before);
-        let claim = BucketOwner::released(copy.facts.stamps.unwrap().current.claimed());
+        let claim = BucketOwner::released(copy.facts.stamps.unwrap().current.claimed(7));
         world.objects.insert(KEYS.owner(), claim.encode());
         world.run(20, &mut [&mut copy]);
         assert!(copy.may_change(), "after {seconds} s");

@@ -36,7 +36,7 @@ impl Sighting {
         };
         // Only the owner can have renewed the stamp while the request was in flight.
         let is_renewed = (self.least_counter..own.written_counter()).contains(&stamp.counter);
-        if stamp.has_incarnation_of(own.current.claimed()) {
+        if stamp.follows_claim_for(own.current) {
             Judgement::Ahead
         } else if !stamp.has_incarnation_of(own.current) {
             Judgement::Doubted(own.previous.map_or(OwnerDoubt::Foreign, |_| OwnerDoubt::Replaced))
@@ -212,7 +212,7 @@ impl OwnerWatch {
                     let is_taken = sighting.stamp.zip(facts.stamps).is_some_and(|(stamp, own)| {
                         own.previous.is_some()
                             && !stamp.has_incarnation_of(own.current)
-                            && stamp != own.current.claimed()
+                            && !stamp.is_claim_for(own.current)
                     });
                     self.refuse(if is_taken { OwnerDoubt::Replaced } else { OwnerDoubt::Behind });
                 }

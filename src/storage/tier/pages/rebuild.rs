@@ -2,6 +2,7 @@
 
 use core::cmp::Reverse;
 use core::ops::Range;
+use std::collections::BTreeSet;
 
 use super::walk::{PageFolder, PagedContent};
 use crate::tier::{BucketError, FolderSurvey, Manifest, RemoteSegment};
@@ -24,7 +25,7 @@ pub(super) fn join(
     let listing = folder.store.list(&folder.keys.folder())?;
     let survey = FolderSurvey::run(folder.store, folder.keys, &listing, &whole, uploaded_at)?;
     let mut gaps = Vec::new();
-    let mut candidates = survey.complete.clone();
+    let mut candidates = survey.adoptable();
     // A root that was put back cannot have named the uploads of later leaders. They stay unnamed,
     // so that its next leader adopts them.
     candidates.retain(|it| it.name.leader_epoch <= whole.leader_epoch);
@@ -45,8 +46,8 @@ pub(super) fn join(
         lost.iter().any(|(lost, _)| it.name.base_offset < lost.end && it.end_offset > lost.start)
             && whole.segments_after(it.name.base_offset).first() != Some(*it)
     };
-    let doubtful: Vec<_> = candidates.iter().filter(is_doubtful).collect();
-    whole.set_aside.extend(doubtful);
+    let doubtful: BTreeSet<_> = candidates.iter().filter(is_doubtful).map(|it| it.name).collect();
+    whole.set_aside.extend(survey.complete.iter().filter(|it| doubtful.contains(&it.name)));
     Ok(whole)
 }
 

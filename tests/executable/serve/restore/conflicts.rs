@@ -288,10 +288,10 @@ fn the_uploads_of_a_copy_do_not_replace_the_records_of_the_original() {
     kill_process(pid, Signal::CONT).unwrap();
     it.node = original;
     claim(&it);
-    it.write(1024);
-    it.node.run(&["configs", "set", "--all-brokers", "remote.log.upload.interval.max.ms=1"]);
+    it.wait_for_log("the offsets from 2 to 3 in the bucket, so the partition takes no writes");
+    assert_refuses_writes(&it.node);
     run_logged_command(&it);
-    it.upload_all();
+    upload_one(&mut it);
     it.assert_reads_from(1, &[]);
 }
 

@@ -2,6 +2,7 @@
 //! cluster from S3.
 
 mod conflicts;
+mod histories;
 mod losses;
 mod moments;
 mod ownership;
