@@ -9,7 +9,7 @@ use super::topics::{TopicEntry, Topics};
 use super::view::ShardView;
 use crate::io::MemoryRange;
 use crate::log::{CompactionStep, CompactionWork, FoundBatch, Ranges, TimestampTarget};
-use crate::mirror::copy::BatchComparison;
+use crate::mirror::copy::{BatchComparison, SourceBatches};
 use crate::record::{
     Batch, BatchHeader, Codec, Compression, DecompressError, HEADER_BYTES, Invalid, Rules,
     SECTION_BYTES_MAX, SkimError, Skimmer, SubjectIndex, TimestampType, Validated, decompress,
@@ -51,7 +51,7 @@ enum Work {
     LoadedBatches(Vec<u8>),
     Compact(Box<CompactionStep>),
     Letters(Box<LetterOrder>),
-    Compare(Vec<u8>, Vec<u8>),
+    Compare(Vec<u8>, SourceBatches),
 }
 
 /// A validated batch in its topic's compression.
@@ -137,12 +137,12 @@ impl Job {
         Self { id: order.key.partition, reply, work: Work::Letters(order) }
     }
 
-    /// Creates a job that compares a copied batch with that of its source.
+    /// Creates a job that compares copied batches with those of their source.
     pub fn compare_batches(
         id: TopicPartition,
         reply: Reply,
         ours: Vec<u8>,
-        theirs: Vec<u8>,
+        theirs: SourceBatches,
     ) -> Self {
         Self { id, reply, work: Work::Compare(ours, theirs) }
     }

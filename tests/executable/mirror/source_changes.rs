@@ -5,6 +5,7 @@ use std::process::Command;
 
 use millstream_testing::node::Node;
 use millstream_testing::requests::delete_topics;
+use millstream_testing::waiting::eventually;
 
 use super::copying::{await_copy, content, trim, write};
 use super::{await_text, create_mirror, run};
@@ -69,6 +70,33 @@ fn records_that_were_consumed_and_then_deleted_stop_nothing() {
     run(&target, "configs set --all-brokers mirror.m.state=copying");
     TOPICS[..2].iter().for_each(|it| await_copy(&source, &target, it, 6));
     await_text(&target, "mirror status m", "unread-0 stopped");
+}
+
+#[test]
+fn a_late_copy_of_a_compacted_topic_stops_only_if_the_source_has_removed_copied_records() {
+    const TOPICS: [(&str, &str); 2] = [("untouched", "old"), ("replaced", "new")];
+    let (source, target) = (Node::start_with(&["-slog.cleaner.backoff.ms=100"]), Node::start());
+    let settings = "--config cleanup.policy=compact --config delete.retention.ms=1 \
+                    --config segment.ms=1 --config min.cleanable.dirty.ratio=0";
+    for (topic, key) in TOPICS {
+        run(&source, &format!("topics create {topic} --partitions 1 {settings}"));
+        source.produce(&[topic, "--key", key], b"first\n");
+    }
+    create_mirror(&source, &target, "");
+    TOPICS.iter().for_each(|(topic, _)| await_copy(&source, &target, topic, 0));
+    run(&target, "mirror pause m");
+    for (topic, _) in TOPICS {
+        source.produce(&[topic, "--key", "new"], b"removed\n");
+        let replace = || {
+            source.produce(&[topic, "--key", "new"], b"later\n");
+            run(&source, &format!("consume {topic}"))
+        };
+        eventually(replace, |values| !values.contains("removed"));
+        source.produce(&[topic, "--key", "end"], b"last\n");
+    }
+    run(&target, "configs set --all-brokers mirror.m.state=copying");
+    await_text(&target, "consume untouched", "last");
+    await_text(&target, "configs describe --topic replaced", "0:compacted:1:");
 }
 
 #[test]

@@ -75,6 +75,28 @@ impl AppendQueue {
     pub(super) fn hold(&mut self, response: HeldFetch) {
         self.held[response.lane.1 as usize].push_back(response);
     }
+
+    /// Charges an appended slice. `growth` is that of its partition, whose log ended at `after`.
+    fn count_slice(
+        &mut self,
+        slice: UncommittedSlice,
+        (after, growth): (Offset, &mut u64),
+        allowance: &mut TurnAllowance,
+    ) {
+        allowance.bytes = allowance.bytes.saturating_sub(slice.bytes.max(SLICE_COST_MIN));
+        self.uncommitted_bytes += slice.bytes;
+        self.uncommitted.push_back(slice);
+        // Only the backlog is paced, so a catch-up ends however fast the source grows.
+        let offsets = slice.end.get().abs_diff(after.get());
+        let free = offsets.min(*growth);
+        *growth -= free;
+        if let Some(rate) = allowance.rate {
+            let charged = slice.bytes as f64 * (offsets - free) as f64 / offsets as f64;
+            let late = slice.at.since(self.next_paced_at).saturating_sub(LATENESS_MAX);
+            let time = Duration::from_nanos((charged * 1e9 / rate as f64) as u64);
+            self.next_paced_at = self.next_paced_at.after(late + time);
+        }
+    }
 }
 
 /// The limits of one class in one turn.
@@ -248,22 +270,28 @@ impl MirrorCopier {
         }
         let batches = &response.buffer[run.bytes.clone()];
         let bytes_max = if allowance.rate.is_some() { PACED_SLICE_BYTES } else { TURN_BYTES };
-        let Some((bytes, last)) = intact_slice(batches, bytes_max) else {
+        let Some(slice) = intact_slice(batches, bytes_max) else {
             return self.drop_held(id, Setback::Suspected(StopCause::Damaged), host);
+        };
+        let Some((bytes, last)) = self.copy(id).rereader.pass_gaps(run.after, batches, slice)
+        else {
+            return self.drop_held(id, Setback::Suspected(StopCause::Compacted), host);
         };
         let load_bytes = if allowance.rate.is_some() { bytes } else { response.bytes };
         if let Err(error) = host.append(id, &batches[..bytes], load_bytes) {
             return self.drop_held(id, setback_of(error), host);
         }
-        let (end, copy) = (last.next_offset(), self.copy(id));
+        let (end, copy) =
+            (last.next_offset(), self.partitions.get_mut(&id).expect("it has appended"));
+        *self.copied_bytes.entry(copy.topic.name.clone()).or_default() += bytes as u64;
         copy.last_batch = Some(last);
         copy.recovered();
-        self.count_slice(UncommittedSlice { id, end, bytes, at: now }, run.after, allowance);
+        let slice = UncommittedSlice { id, end, bytes, at: now };
+        self.appends.count_slice(slice, (run.after, &mut copy.growth), allowance);
         (run.after, run.bytes.start) = (end, run.bytes.start + bytes);
         if !run.bytes.is_empty() {
             return SliceOutcome::Advanced;
         }
-        let copy = self.copy(id);
         copy.held.remove(0);
         if copy.stage == CopyStage::Fetching(FetchClass::CatchUp)
             && copy.held.is_empty()
@@ -297,28 +325,5 @@ impl MirrorCopier {
         copy.last_batch = Some(header);
         copy.recovered();
         self.rest(id, Duration::ZERO);
-    }
-
-    fn count_slice(
-        &mut self,
-        slice: UncommittedSlice,
-        after: Offset,
-        allowance: &mut TurnAllowance,
-    ) {
-        let copy = self.partitions.get_mut(&slice.id).expect("it has appended");
-        *self.copied_bytes.entry(copy.topic.name.clone()).or_default() += slice.bytes as u64;
-        allowance.bytes = allowance.bytes.saturating_sub(slice.bytes.max(SLICE_COST_MIN));
-        self.appends.uncommitted_bytes += slice.bytes;
-        self.appends.uncommitted.push_back(slice);
-        // Only the backlog is paced, so a catch-up ends however fast the source grows.
-        let offsets = slice.end.get().abs_diff(after.get());
-        let free = copy.growth.min(offsets);
-        copy.growth -= free;
-        if let Some(rate) = allowance.rate {
-            let charged = slice.bytes as f64 * (offsets - free) as f64 / offsets as f64;
-            let late = slice.at.since(self.appends.next_paced_at).saturating_sub(LATENESS_MAX);
-            let time = Duration::from_nanos((charged * 1e9 / rate as f64) as u64);
-            self.appends.next_paced_at = self.appends.next_paced_at.after(late + time);
-        }
     }
 }

@@ -141,23 +141,109 @@ impl Likeness {
     }
 }
 
-/// The result of comparing the last copied batch with the source's batch at its last offset.
+/// The source's side of a comparison.
+#[derive(Debug)]
+pub struct SourceBatches {
+    pub bytes: Vec<u8>,
+    /// The offsets to compare. `None` for the batch at the last copied offset.
+    pub offsets: Option<Range<Offset>>,
+}
+
+impl SourceBatches {
+    /// The bytes to read of the copy. Its first batch is read whole.
+    pub fn local_bytes_max(&self) -> usize {
+        if self.offsets.is_some() { self.bytes.len() } else { 1 }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct RangeComparison {
+    /// The offset up to which the batches of both sides reach.
+    pub end: Offset,
+    /// Set if the source has removed a record that a tombstone or a marker may refer to.
+    pub source_lacks_records: bool,
+}
+
+/// The result of comparing copied batches with [`SourceBatches`].
 #[derive(Clone, Debug)]
 pub struct BatchComparison {
     pub likeness: Likeness,
     /// If the source has merged the batch with later records: a batch of those. No fetch returns them
     /// without the copied ones.
     pub uncopied: Option<Vec<u8>>,
+    /// Set if the source's side has named offsets.
+    pub range: Option<RangeComparison>,
 }
 
 impl BatchComparison {
     /// It decompresses and compresses, so it runs in a job.
-    pub fn of(ours: &[u8], theirs: &[u8]) -> Self {
+    pub fn of(ours: &[u8], SourceBatches { bytes: theirs, offsets }: &SourceBatches) -> Self {
+        if let Some(offsets) = offsets {
+            return Self::of_range(ours, theirs, offsets);
+        }
         let likeness = Likeness::of_records(ours, theirs);
         // Without an equal record, a merge looks like a log that was cut and written again.
         let uncopied = (likeness == Likeness::Same).then(|| uncopied_part(ours, theirs)).flatten();
-        Self { likeness, uncopied }
+        Self { likeness, uncopied, range: None }
     }
+
+    fn of_range(ours: &[u8], theirs: &[u8], offsets: &Range<Offset>) -> Self {
+        let [ours, theirs] = [ours, theirs].map(|bytes| Vec::from_iter(Batches::new(bytes)));
+        let end_of = |side: &[Batch<'_>]| side.last().map(|batch| batch.header().next_offset());
+        let end = end_of(&ours).min(end_of(&theirs)).unwrap_or(offsets.start).min(offsets.end);
+        let (mut likeness, mut source_lacks_records) = (Likeness::Unknown, false);
+        for batch in ours.iter().take_while(|batch| batch.header().base_offset < end) {
+            let header = batch.header();
+            let first =
+                theirs.partition_point(|it| it.header().next_offset() <= header.base_offset);
+            let others = &theirs[first..];
+            let others = &others
+                [..others.partition_point(|it| it.header().base_offset < header.next_offset())];
+            let is_identical = others.first().is_some_and(|other| {
+                (other.header().base_offset, other.header().crc) == (header.base_offset, header.crc)
+            });
+            for other in others {
+                let found = match is_identical && header.record_count > 0 {
+                    true => Likeness::Same,
+                    false => Likeness::of_records(batch.bytes(), other.bytes()),
+                };
+                if likeness != Likeness::Different && found != Likeness::Unknown {
+                    likeness = found;
+                }
+            }
+            source_lacks_records = source_lacks_records
+                || !is_identical && has_removed_records(batch, others, &(offsets.start..end));
+        }
+        Self {
+            likeness,
+            uncopied: None,
+            range: Some(RangeComparison { end, source_lacks_records }),
+        }
+    }
+}
+
+/// Whether `theirs` lack a value or a part of a transaction that `ours` has within `offsets`.
+fn has_removed_records(ours: &Batch<'_>, theirs: &[Batch<'_>], offsets: &Range<Offset>) -> bool {
+    let header = ours.header();
+    let is_transactional = header.attributes.is_transactional();
+    if header.attributes.is_control() {
+        return false;
+    }
+    let (mut section, mut kept) = (Vec::new(), Vec::new());
+    for batch in theirs {
+        kept.extend(records_of(batch.bytes(), &mut section).map(|record| record.offset));
+    }
+    let mut count = 0;
+    for record in records_of(ours.bytes(), &mut section) {
+        let is_needed =
+            offsets.contains(&record.offset) && (is_transactional || record.value.is_some());
+        if is_needed && kept.binary_search(&record.offset).is_err() {
+            return true;
+        }
+        count += 1;
+    }
+    // A batch that cannot be read proves nothing, and an empty one still opens its transaction.
+    count != header.record_count || is_transactional && theirs.is_empty()
 }
 
 fn uncopied_part(ours: &[u8], theirs: &[u8]) -> Option<Vec<u8>> {

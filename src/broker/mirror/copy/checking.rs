@@ -2,11 +2,12 @@
 
 use core::time::Duration;
 
-use super::batches::{fault_of, marks_new_beginning, valid_offset};
+use super::batches::{SourceBatches, fault_of, marks_new_beginning, valid_offset};
 use super::fetching::WAIT;
-use super::lane::{WINDOW_BYTES_MAX, WINDOW_BYTES_MIN};
+use super::lane::{SourceBroker, WINDOW_BYTES_MAX, WINDOW_BYTES_MIN};
 use super::partition::{CheckStep, CopyStage, PartitionCopy, Setback, SourceBounds};
 use super::requests::{self, EARLIEST, LATEST, SourceFetchShape};
+use super::rereading::RereadStep;
 use super::{
     BatchComparison, CallKind, CopierCall, CopyHost, CopyShare, CopyTask, Inspection, Likeness,
     LocalLog, MirrorCopier, SourceResult,
@@ -25,7 +26,8 @@ const PARTITIONS_MAX: usize = 2048;
 const MEMORY_SHARE: usize = 8;
 /// Watching lists each partition, so its interval grows with their number.
 const WATCH_PAUSE_PER_PARTITION: Duration = Duration::from_millis(2);
-const STEPS: [CheckStep; 3] = [CheckStep::Start, CheckStep::End, CheckStep::LastBatch];
+const STEPS: [CheckStep; 4] =
+    [CheckStep::Start, CheckStep::End, CheckStep::LastBatch, CheckStep::Reread];
 
 pub(super) const UNCOMMITTED: Setback =
     Setback::Local("it waits for this node's disk or for followers");
@@ -41,7 +43,16 @@ fn probe_limits(copy: &PartitionCopy) -> (Offset, usize) {
 
 impl MirrorCopier {
     pub(super) fn send_checks(&mut self, share: &CopyShare, host: &mut dyn CopyHost) {
-        let is_free = |step| step != CheckStep::LastBatch || self.comparisons.is_empty();
+        // Reading again can take the whole log, so it obeys the rate.
+        let rate = self.terms.bytes_per_second;
+        let paid_at = rate.map(|rate| self.debt.paid_at(rate, Duration::ZERO)).unwrap_or_default();
+        let rereads = |broker: &SourceBroker| !broker.checks[CheckStep::Reread as usize].is_empty();
+        let is_paid = self.brokers.values().any(rereads) && !self.waits_until(paid_at);
+        let is_free = |step| match step {
+            CheckStep::Start | CheckStep::End => true,
+            CheckStep::LastBatch => self.comparisons.is_empty(),
+            CheckStep::Reread => self.comparisons.is_empty() && is_paid,
+        };
         let due =
             self.brokers.iter().filter(|(_, it)| !it.is_checking).filter_map(|(node, broker)| {
                 let mut steps =
@@ -66,25 +77,38 @@ impl MirrorCopier {
         host: &mut dyn CopyHost,
     ) {
         let (mut asked, mut bytes) = (Vec::new(), 0);
-        for id in self.brokers[&node].checks[step as usize].iter().take(PARTITIONS_MAX) {
-            asked.push(*id);
-            bytes += probe_limits(&self.partitions[id]).1;
-            if step == CheckStep::LastBatch && bytes >= bytes_max {
-                break;
+        let limits = |copy: &PartitionCopy| match step {
+            CheckStep::Reread => copy.rereader.fetch_limits(bytes_max),
+            _ => probe_limits(copy),
+        };
+        let broker = self.brokers.get_mut(&node).expect("its check is due");
+        let waiting = &broker.checks[step as usize];
+        if step == CheckStep::Reread {
+            let next = waiting.iter().find(|id| Some(**id) > broker.last_reread);
+            let id = *next.or(waiting.first()).expect("the step is due");
+            (asked, bytes) = (vec![id], limits(&self.partitions[&id]).1);
+            broker.last_reread = Some(id);
+        } else {
+            for id in waiting.iter().take(PARTITIONS_MAX) {
+                asked.push(*id);
+                bytes += limits(&self.partitions[id]).1;
+                if step == CheckStep::LastBatch && bytes >= bytes_max {
+                    break;
+                }
             }
         }
         let copies = self.copies(&asked);
         let call = match step {
             CheckStep::Start => requests::list_offsets(&copies, EARLIEST),
             CheckStep::End => requests::list_offsets(&copies, LATEST),
-            CheckStep::LastBatch => {
+            CheckStep::LastBatch | CheckStep::Reread => {
                 let shape = SourceFetchShape {
-                    versions: self.fetch_versions(),
+                    versions: requests::fetch_versions(self.lacks_ids),
                     wait: WAIT,
                     bytes_max: bytes,
                     session: None,
                 };
-                requests::fetch(&copies, shape, &probe_limits)
+                requests::fetch(&copies, shape, &limits)
             }
         };
         let is_sent = self.send(CallKind::Check(node), (call, asked), (bytes, Vec::new()), host);
@@ -102,7 +126,7 @@ impl MirrorCopier {
         self.broker(node).is_checking = false;
         let setback = match (&result, STEPS[self.broker(node).last_step]) {
             (Err(_), _) => Some(Setback::Unreachable),
-            (Ok(frame), CheckStep::LastBatch) => {
+            (Ok(frame), CheckStep::LastBatch | CheckStep::Reread) => {
                 self.probes_answered(call, node, frame.response(), host).err()
             }
             (Ok(frame), _) => self.offsets_listed(call, node, frame.response(), host).err(),
@@ -202,7 +226,11 @@ impl MirrorCopier {
         }
         match result {
             Inspection::Unreadable => {
-                self.retry(id, Setback::Local("its last batch here cannot be read"), host)
+                self.retry(id, Setback::Local("its batches here cannot be read"), host)
+            }
+            Inspection::Compared(BatchComparison { likeness, range: Some(range), .. }) => {
+                let step = self.copy(id).rereader.compared(likeness, range);
+                self.reread(id, step, host);
             }
             Inspection::Compared(BatchComparison { uncopied: Some(batch), .. }) => {
                 self.append_uncopied(id, &batch, host)
@@ -219,7 +247,7 @@ impl MirrorCopier {
 
     fn compare_ranges(&mut self, id: TopicPartition, host: &mut dyn CopyHost) {
         let Some(log) = self.settled_log(id, host) else { return };
-        let copy = self.copy(id);
+        let (skips_gaps, copy) = (self.terms.skips_gaps, self.copy(id));
         if log.start < log.end && copy.last_batch.is_none_or(|it| it.next_offset() != log.end) {
             return self.retry(id, UNCOMMITTED, host);
         }
@@ -228,6 +256,10 @@ impl MirrorCopier {
         let source = copy.source.expect("the offsets were listed");
         (copy.end, copy.position, copy.is_blank) =
             (log.end, log.end.max(source.start), log.start >= log.end || has_begun);
+        if copy.is_blank || skips_gaps || copy.topic.tombstones_last.is_none() {
+            copy.rereader.forget_proof();
+        }
+        copy.rereader.begin_check(copy.leader.0, &log, source.start..source.end);
         if source.end < log.end {
             return self.retry(id, Setback::Suspected(StopCause::Truncated), host);
         }
@@ -284,8 +316,15 @@ impl MirrorCopier {
             for data in fetched.partitions {
                 let id =
                     TopicPartition { topic, partition: PartitionIndex::new(data.partition_index) };
-                if self.is_awaiting(id, call.token) {
-                    self.probe_answered(id, &data, call.asked[0] == id, host);
+                match self.partitions.get(&id).filter(|it| it.awaited == call.token) {
+                    None => {}
+                    Some(_) if data.error_code != 0 => {
+                        self.retry(id, Setback::Refused(data.error_code), host)
+                    }
+                    Some(copy) if copy.stage == CopyStage::Checking(CheckStep::Reread) => {
+                        self.reread_answered(id, &data, host)
+                    }
+                    Some(_) => self.probe_answered(id, &data, call.asked[0] == id, host),
                 }
             }
         }
@@ -300,9 +339,6 @@ impl MirrorCopier {
         is_first: bool,
         host: &mut dyn CopyHost,
     ) {
-        if data.error_code != 0 {
-            return self.retry(id, Setback::Refused(data.error_code), host);
-        }
         let (copy, records) = (self.copy(id), data.records.map_or(&[][..], |it| it.bytes()));
         let (ours, end) = (copy.last_batch.expect("it was read"), copy.end);
         let mut batches = Batches::new(records);
@@ -330,14 +366,50 @@ impl MirrorCopier {
         if let Some(likeness) = Likeness::of_headers(&ours, theirs.header()) {
             return self.conclude(id, likeness, host);
         }
-        self.enter(id, CopyStage::Comparing);
-        let token = host.inspect(id, end.plus(-1), Some(theirs.bytes().to_vec()));
-        self.copy(id).awaited = token;
-        self.comparisons.insert(token);
+        let theirs = SourceBatches { bytes: theirs.bytes().to_vec(), offsets: None };
+        let token = host.inspect(id, end.plus(-1), Some(theirs));
+        self.reread(id, RereadStep::Compare(token), host);
+    }
+
+    fn reread_answered(
+        &mut self,
+        id: TopicPartition,
+        data: &PartitionData<'_>,
+        host: &mut dyn CopyHost,
+    ) {
+        let records = data.records.map_or(&[][..], |it| it.bytes());
+        self.uncharged_bytes += records.len() as u64;
+        let copy = self.copy(id);
+        let may_be_empty =
+            copy.topic.tombstones_last.is_some() && data.high_watermark >= copy.end.get();
+        let step = copy.rereader.fetched(id, (records, may_be_empty), host);
+        self.reread(id, step, host);
+    }
+
+    fn reread(&mut self, id: TopicPartition, step: RereadStep, host: &mut dyn CopyHost) {
+        match step {
+            RereadStep::Fetch => self.enter(id, CopyStage::Checking(CheckStep::Reread)),
+            RereadStep::Compare(token) => {
+                self.enter(id, CopyStage::Comparing);
+                self.copy(id).awaited = token;
+                self.comparisons.insert(token);
+            }
+            RereadStep::Searched(likeness) => self.conclude(id, likeness, host),
+            // The source was last identified when the proof began.
+            RereadStep::Proven => self.rest(id, Duration::ZERO),
+            RereadStep::Disproven => self.stop(id, StopCause::Compacted, host),
+            RereadStep::Retry(setback) => self.retry(id, setback, host),
+        }
     }
 
     fn conclude(&mut self, id: TopicPartition, likeness: Likeness, host: &mut dyn CopyHost) {
         let (now, copy) = (self.now.instant, self.copy(id));
+        if likeness == Likeness::Unknown
+            && !planted(Bug::MirrorSkipsChecks)
+            && copy.rereader.begin_search()
+        {
+            return self.reread(id, RereadStep::Fetch, host);
+        }
         let starts = &mut copy.starts;
         // The topic may have been recreated between Metadata and ListOffsets. Without a matching
         // batch, only a start that was reported before Metadata belongs to the copied topic.
@@ -351,6 +423,9 @@ impl MirrorCopier {
         starts.is_proven = likeness == Likeness::Same || copy.has_same_id;
         (starts.check_at, copy.checked_at) = (None, now);
         copy.observe(copy.source);
+        if copy.rereader.end_check() {
+            return self.reread(id, RereadStep::Fetch, host);
+        }
         let class = copy.fitting_class(now);
         self.enter(id, CopyStage::Fetching(class));
     }

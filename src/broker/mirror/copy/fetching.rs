@@ -109,7 +109,7 @@ impl MirrorCopier {
         bytes_max: usize,
         host: &mut dyn CopyHost,
     ) {
-        let (mut versions, lane) = (self.fetch_versions(), self.lane(name));
+        let (mut versions, lane) = (requests::fetch_versions(self.lacks_ids), self.lane(name));
         let known = lane.peer.map(|it| it.1).filter(|it| versions.contains(it));
         versions = known.map_or(versions, |it| it..=it);
         let wait = (WAIT + WAIT_PER_PARTITION * lane.members.len() as u32).min(WAIT_MAX);
@@ -411,8 +411,8 @@ fn take_offsets(
     if end < before.end.max(copy.position) || data.log_start_offset > copy.position.get() {
         return Err(Setback::Refused(ErrorCode::OffsetOutOfRange.code()));
     }
-    let (records, allows_gaps) =
-        (data.records.map_or(&[][..], |it| it.bytes()), !copy.may_miss_tombstones(now));
+    let records = data.records.map_or(&[][..], |it| it.bytes());
+    let allows_gaps = copy.rereader.has_proven_gaps() || !copy.may_miss_tombstones(now);
     let continuation = Continuation {
         log_end: copy.end,
         position: copy.position,

@@ -10,7 +10,7 @@ use crate::record::BatchHeader;
 use crate::store::AppendError;
 use crate::types::{LeaderEpoch, NodeId, Offset, Timestamp, TopicPartition, Uuid};
 
-use super::BatchComparison;
+use super::{BatchComparison, SourceBatches};
 
 #[derive(Clone, Copy, Debug)]
 pub struct CopyTerms {
@@ -137,8 +137,9 @@ pub trait CopyHost {
     /// The log has refused the reset or a marker.
     fn end_copy(&mut self, id: TopicPartition) -> Result<Option<Offset>, AppendError>;
 
-    /// Reads the header of the local batch at `offset`, or compares that batch with `theirs`.
-    fn inspect(&mut self, id: TopicPartition, offset: Offset, theirs: Option<Vec<u8>>) -> u64;
+    /// Reads the header of the local batch at `offset`, or compares the log from there with `theirs`.
+    fn inspect(&mut self, id: TopicPartition, offset: Offset, theirs: Option<SourceBatches>)
+    -> u64;
 
     /// The numbers of the source's bootstrap servers, which come first, and of all its addresses.
     fn addresses(&self) -> (usize, usize);

@@ -90,10 +90,12 @@ impl SourceSession {
 #[derive(Debug, Default)]
 pub(super) struct SourceBroker {
     /// The partitions in each `CheckStep`.
-    pub(super) checks: [BTreeSet<TopicPartition>; 3],
+    pub(super) checks: [BTreeSet<TopicPartition>; 4],
     pub(super) is_checking: bool,
     /// The steps take turns.
     pub(super) last_step: usize,
+    /// The partitions that are read again take turns too.
+    pub(super) last_reread: Option<TopicPartition>,
     /// By `FetchClass`.
     pub(super) lanes: [FetchLane; 2],
     pub(super) session: SourceSession,

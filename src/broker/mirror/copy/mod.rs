@@ -11,6 +11,7 @@ mod batches;
 mod checking;
 mod consumption;
 mod fetching;
+mod gaps;
 mod host;
 mod lag;
 mod lane;
@@ -20,17 +21,17 @@ mod partition;
 mod rehearsal;
 mod reporting;
 mod requests;
+mod rereading;
 #[cfg(test)]
 mod tests;
 
-use core::ops::RangeInclusive;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use self::appending::AppendQueue;
 use self::batches::Likeness;
-pub use self::batches::{BatchComparison, lacks_records};
+pub use self::batches::{BatchComparison, SourceBatches, lacks_records};
 use self::consumption::ConsumptionSurvey;
 pub use self::host::{
     CallKind, CopiedTopic, CopyHost, CopyTask, CopyTerms, FetchClass, Inspection, LocalLog,
@@ -41,7 +42,8 @@ use self::locating::Locator;
 pub use self::pace::{ByteDebt, CopyShare};
 use self::partition::{CopyStage, Doubt, PartitionCopy, Setback, StartEvidence};
 pub use self::rehearsal::{rehearsal_seeds, rehearse};
-use self::requests::{AskedCopy, FETCH_BY_ID};
+use self::requests::AskedCopy;
+use self::rereading::Rereader;
 use crate::config::{CopyEnd, MirrorStop, StopCause};
 use crate::controller::MirrorChange;
 use crate::planted::{Bug, planted};
@@ -153,6 +155,7 @@ impl MirrorCopier {
         // Another leader may have changed the log.
         copy.last_batch.take_if(|_| copy.own_epoch != epoch);
         (copy.task, copy.own_epoch, copy.starts) = (task, epoch, StartEvidence::default());
+        copy.rereader = Rereader::default();
         copy.held.clear();
         copy.recovered();
         self.rest(id, Duration::ZERO);
@@ -298,10 +301,6 @@ impl MirrorCopier {
         self.partitions.get(&id).is_some_and(|it| it.awaited == token)
     }
 
-    fn fetch_versions(&self) -> RangeInclusive<i16> {
-        4..=FETCH_BY_ID - i16::from(self.lacks_ids)
-    }
-
     /// Returns whether the call is in flight.
     fn send(
         &mut self,
@@ -406,6 +405,15 @@ impl MirrorCopier {
                         self.skip_gap(id, host)
                     }
                     StopCause::Overtaken => self.enter(id, CopyStage::Surveying),
+                    StopCause::Compacted if copy.rereader.want_proof(copy.leader.0, copy.end) => {
+                        host.warn(format!(
+                            "topic {} lags for longer than delete.retention.ms, so the source's log is read again to see whether a tombstone is lost",
+                            copy.topic.name
+                        ));
+                        copy.held.clear();
+                        copy.recovered();
+                        self.rest(id, Duration::ZERO)
+                    }
                     _ => self.stop(id, cause, host),
                 };
             }

@@ -5,6 +5,7 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use super::lag::SourceEnds;
+use super::rereading::Rereader;
 use super::{CopiedTopic, CopyTask, FetchClass};
 use crate::config::{MirrorStop, StopCause};
 use crate::protocol::ErrorCode;
@@ -24,6 +25,8 @@ pub(super) enum CheckStep {
     Start,
     End,
     LastBatch,
+    /// A fetch of the partition's [`Rereader`].
+    Reread,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -161,6 +164,7 @@ pub(super) struct PartitionCopy {
     pub(super) source: Option<SourceBounds>,
     pub(super) starts: StartEvidence,
     pub(super) ends: SourceEnds,
+    pub(super) rereader: Rereader,
     taken_at: Instant,
     pub(super) failures: u32,
     pub(super) setback: Option<Setback>,
@@ -197,6 +201,7 @@ impl PartitionCopy {
             source: None,
             starts: StartEvidence::default(),
             ends: SourceEnds::default(),
+            rereader: Rereader::default(),
             taken_at: now,
             failures: 0,
             setback: None,

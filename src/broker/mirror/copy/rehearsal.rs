@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::{
     BatchComparison, CallKind, CopiedTopic, CopyHost, CopyShare, CopyTask, CopyTerms, Inspection,
-    Likeness, LocalLog, MirrorCopier,
+    Likeness, LocalLog, MirrorCopier, SourceBatches,
 };
 use crate::controller::MirrorChange;
 use crate::metadata::OFFSETS_TOPIC;
@@ -324,8 +324,14 @@ impl CopyHost for ModelHost {
         Ok(Some(self.logs[index_of(id)].end()))
     }
 
-    fn inspect(&mut self, id: TopicPartition, offset: Offset, theirs: Option<Vec<u8>>) -> u64 {
-        let ours = self.logs[index_of(id)].read(offset, 0, true);
+    fn inspect(
+        &mut self,
+        id: TopicPartition,
+        offset: Offset,
+        theirs: Option<SourceBatches>,
+    ) -> u64 {
+        let bytes_max = theirs.as_ref().map_or(0, SourceBatches::local_bytes_max);
+        let ours = self.logs[index_of(id)].read(offset, bytes_max, true);
         let result = match theirs {
             Some(theirs) => Inspection::Compared(BatchComparison::of(&ours, &theirs)),
             None => Inspection::Header(*Batch::first(&ours).expect("the log has it").header()),

@@ -29,6 +29,10 @@ fn topics_of<'a>(
     })
 }
 
+pub(super) fn fetch_versions(lacks_ids: bool) -> RangeInclusive<i16> {
+    4..=FETCH_BY_ID - i16::from(lacks_ids)
+}
+
 /// Versions before 4 would create a missing topic.
 pub(super) fn metadata(asked: &[AskedCopy<'_>]) -> Call {
     let topics = topics_of(asked).map(|(copy, _)| MetadataRequestTopic {

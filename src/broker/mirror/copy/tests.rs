@@ -347,18 +347,98 @@ fn no_gap_counts_as_consumed_while_some_groups_have_no_coordinator() {
 
 #[test]
 fn a_gap_stops_only_a_copy_that_may_have_missed_tombstones() {
-    for (pause, began_lately, stops) in [(10, false, false), (100, false, true), (100, true, false)]
-    {
+    for (pause, began_lately, loses_record, stops) in [
+        (10, false, true, false),
+        (100, false, true, true),
+        (100, false, false, false),
+        (100, true, true, false),
+    ] {
         let mut it = CopyRehearsal::checked(13);
         it.topic.tombstones_last = Some(Duration::from_secs(60));
         it.lead(CopyTask::Watch);
         it.pass(pause);
+        if loses_record {
+            it.source.logs[0] = log_of(0, &[&[b"a", b"b"]]);
+        }
         it.source.logs[0].write(&[b"kept"]);
         if began_lately {
             it.topic.since = it.now().timestamp;
         }
         it.restart(CopyTask::Copy);
         if stops { it.stops_unchanged(StopCause::Compacted) } else { it.goes_on() }
+    }
+}
+
+/// The first copy of `batches` with a gap each, from a source that keeps no tombstone.
+fn first_copy_of_compacted(batches: usize, value_bytes: usize) -> CopyRehearsal {
+    let (mut it, value) = (CopyRehearsal::new(13, 1), vec![7; value_bytes]);
+    (it.host.logs[0], it.topic.tombstones_last) = (ModelLog::default(), Some(Duration::ZERO));
+    (0..batches).for_each(|_| it.source.logs[0].write(&[&value, b"last"]));
+    it.copier.set_terms(CopyTerms { bytes_per_second: Some(256 << 10), ..CopyRehearsal::TERMS });
+    it.share.memory_bytes = MIB;
+    it.lead(CopyTask::Copy);
+    it
+}
+
+#[test]
+fn a_slow_first_copy_passes_old_gaps_within_its_rate_and_across_interruptions() {
+    for (batches, value_bytes) in [(100, 20_000), (5000, 320)] {
+        let mut it = first_copy_of_compacted(batches, value_bytes);
+        // The log has 2 MB, and is read twice.
+        it.pass(12);
+        assert!(it.host.logs[0].end() < it.source.logs[0].end());
+        for _ in 0..10 {
+            it.source.connection += 1;
+            it.pass(3);
+        }
+        assert!(it.host.logs == it.source.logs && it.stop().is_none(), "{:?}", it.figures());
+    }
+}
+
+#[test]
+fn a_compaction_during_a_slow_first_copy_stops_it_only_if_it_removes_a_copied_record() {
+    // The second case merges the gaps of several batches.
+    for ((batches, value_bytes), removes_copied) in
+        [(100, 20_000), (5000, 320)].into_iter().flat_map(|it| [(it, false), (it, true)])
+    {
+        let mut it = first_copy_of_compacted(batches, value_bytes);
+        while it.host.logs[0].batches.len() < batches / 2 && it.stop().is_none() {
+            it.pass(1);
+        }
+        let (tombstone, _) = it.source.logs[0].batches.remove(batches - 9);
+        if removes_copied {
+            it.source.logs[0].batches.remove(1);
+        }
+        it.pass(60);
+        let stop = removes_copied.then_some(StopCause::Compacted);
+        assert_eq!(it.stop(), stop, "{batches}");
+        match removes_copied {
+            true => assert!(it.host.logs[0].end() < tombstone.base_offset.plus(3 * 8)),
+            false => assert!(it.host.logs == it.source.logs),
+        }
+    }
+}
+
+#[test]
+fn a_divergence_is_found_before_batches_that_the_source_has_compacted_away() {
+    for (removed, has_later, diverges) in [1, 30, 198]
+        .into_iter()
+        .flat_map(|it| [(it, true, true), (it, true, false), (it, false, true)])
+    {
+        let mut it = CopyRehearsal::new(7, 1);
+        it.topic.tombstones_last = Some(Duration::MAX);
+        it.host.logs[0] = log_of(0, &[&MORE[..]; 200]);
+        let mut theirs = [&MORE[..]; 201];
+        if diverges {
+            theirs[199 - removed] = &[b"d", b"x"];
+        }
+        if !has_later {
+            theirs[200] = &[];
+        }
+        it.source.logs[0] = log_of(0, &theirs);
+        it.source.logs[0].batches.drain(200 - removed..200);
+        it.lead(CopyTask::Copy);
+        if diverges { it.stops_unchanged(StopCause::Diverged) } else { it.goes_on() }
     }
 }
 

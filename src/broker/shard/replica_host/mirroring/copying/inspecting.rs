@@ -1,4 +1,4 @@
-//! Reads the last batches of copies, from memory, a disk or the bucket.
+//! Reads the batches of copies, from memory, a disk or the bucket.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use super::super::MIRROR_DISK;
 use super::MirrorContext;
 use crate::io::{DiskDone, DiskOp, DiskQueue, DiskResult};
 use crate::log::Part;
-use crate::mirror::copy::{BatchComparison, Inspection};
+use crate::mirror::copy::{BatchComparison, Inspection, SourceBatches};
 use crate::partitions::{Answer, Ask, Job};
 use crate::record::{BatchHeader, HEADER_BYTES};
 use crate::store::Owner;
@@ -25,8 +25,8 @@ pub(super) struct InspectionOrder {
     pub(super) token: u64,
     pub(super) id: TopicPartition,
     pub(super) offset: Offset,
-    /// Without the source's batch, only the header is read.
-    pub(super) theirs: Option<Vec<u8>>,
+    /// Without the source's batches, only the header is read.
+    pub(super) theirs: Option<SourceBatches>,
 }
 
 #[derive(Debug)]
@@ -75,8 +75,9 @@ impl Inspector {
     pub(super) fn begin_reads(&mut self, ctx: &mut MirrorContext<'_>) {
         while self.may_begin() && self.results.len() < BEGUN_MAX {
             let order = self.queued.pop_front().expect("it may begin");
-            let (id, ask, compares) =
-                (order.id, Ask::own_read(order.offset, 1, true, false), order.theirs.is_some());
+            let bytes_max = order.theirs.as_ref().map_or(1, SourceBatches::local_bytes_max);
+            let ask = Ask::own_read(order.offset, bytes_max as u64, true, false);
+            let (id, compares) = (order.id, order.theirs.is_some());
             let key = self.running.insert(RunningInspection {
                 order,
                 parts: VecDeque::new(),

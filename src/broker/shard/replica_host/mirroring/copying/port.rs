@@ -7,7 +7,7 @@ use super::MirrorContext;
 use super::inspecting::{InspectionOrder, Inspector};
 use crate::config::TopicMirror;
 use crate::controller::{MirrorChange, SKIPPED_PRODUCER_IDS_END, skips_producer_ids};
-use crate::mirror::copy::{CallKind, CopyHost, LocalLog};
+use crate::mirror::copy::{CallKind, CopyHost, LocalLog, SourceBatches};
 use crate::partition::ReplicaRole;
 use crate::partitions::ShardView;
 use crate::protocol::{ApiKey, Call};
@@ -105,7 +105,12 @@ impl CopyHost for CopyPort<'_, '_> {
         store.end_copy(store.slot(id).ok_or(AppendError::Offline)?, self.ctx.now)
     }
 
-    fn inspect(&mut self, id: TopicPartition, offset: Offset, theirs: Option<Vec<u8>>) -> u64 {
+    fn inspect(
+        &mut self,
+        id: TopicPartition,
+        offset: Offset,
+        theirs: Option<SourceBatches>,
+    ) -> u64 {
         let token = self.next_token();
         self.inspector.queue(InspectionOrder {
             mirror: self.mirror.clone(),
