@@ -284,7 +284,14 @@ impl Read {
             None => {
                 log.tail.ranges(base, place.position, len).into_iter().map(Part::Memory).collect()
             }
-            Some(_) => done!(log.parts(place, log.whole_batches(place, len, first_bytes))?),
+            Some(_) => {
+                let whole = log.whole_batches(place, len, first_bytes);
+                // If the second batch may be cut off, an empty first one comes alone. Its length then
+                // shows that the read has no record.
+                let is_cut = whole == len && place.position.plus(len) < limit;
+                let is_alone = is_cut && first_bytes == HEADER_BYTES as u64;
+                done!(log.parts(place, if is_alone { len.min(first_bytes) } else { whole })?)
+            }
         };
         if let Some(search) = self.aborted.as_mut().filter(|_| len > 0) {
             done!(search.step(log, offset, end.offset.min(log.segment_end_offset(base))));

@@ -29,7 +29,7 @@ use crate::protocol::messages::fetch::{
     NodeEndpoint, PartitionData,
 };
 use crate::protocol::{Array, ErrorCode};
-use crate::record::{Codec, Compression};
+use crate::record::{Codec, Compression, HEADER_BYTES};
 use crate::request::TopicUse;
 use crate::request::authorizer::Grant;
 use crate::request::context::{Context, Frame, Handled};
@@ -93,6 +93,8 @@ struct FetchItem {
     id: Option<TopicPartition>,
     /// `None` while the read is in flight.
     result: Option<Result<ReadResult, Unread>>,
+    /// Set once [`FetchItem::skip_empty_batch`] has raised the offset.
+    has_skipped: bool,
 }
 
 impl FetchItem {
@@ -114,6 +116,19 @@ impl FetchItem {
     /// transaction.
     fn response_bytes(&self) -> u64 {
         self.bytes() + 16 * self.aborted().len() as u64
+    }
+
+    /// Moves past a read that is one batch without records, unless the log ends there. This finds the
+    /// resets that a replica does not remember, since it was imported or began in the bucket.
+    fn skip_empty_batch(&mut self) -> bool {
+        let offset = self.wanted.offset;
+        let skips = self.bytes() == HEADER_BYTES as u64
+            && !self.has_skipped
+            && matches!(&self.result, Some(Ok(read)) if offset.plus(1) < read.bounds.high_watermark);
+        if skips {
+            (self.wanted.offset, self.has_skipped) = (offset.plus(1), true);
+        }
+        skips
     }
 
     fn has_failed(&self) -> bool {
@@ -276,8 +291,13 @@ fn item(ctx: &Context<'_>, wanted: Wanted, version: i16) -> FetchItem {
         Ok(id)
     });
     match found {
-        Ok(id) => FetchItem { wanted, id: Some(id), result: None },
-        Err(error) => FetchItem { wanted, id: None, result: Some(Err(Unread::Refused(error))) },
+        Ok(id) => FetchItem { wanted, id: Some(id), result: None, has_skipped: false },
+        Err(error) => FetchItem {
+            wanted,
+            id: None,
+            result: Some(Err(Unread::Refused(error))),
+            has_skipped: false,
+        },
     }
 }
 
@@ -377,6 +397,11 @@ impl Fetch {
     fn progress(&mut self, ctx: &mut Context<'_>) -> bool {
         if self.phase != Phase::Reading(0) {
             return false;
+        }
+        if ctx.version < LONE_RESET_FROM
+            && self.items.iter_mut().fold(false, |skips, item| item.skip_empty_batch() | skips)
+        {
+            return self.read(ctx);
         }
         let bytes: u64 = self.items.iter().map(FetchItem::bytes).sum();
         let over = self.until.is_none_or(|until| until <= ctx.now.instant);
