@@ -34,7 +34,7 @@ pub use self::import::{ImportOptions, ImportPlan, ImportSummary};
 pub use self::obstacle::{Obstacle, ObstacleKind};
 pub use self::releases::{features_beyond_millstream, first_release_with, oldest_kafka_for};
 pub use self::restore::{
-    OffsetsChoice, RESTORE_MARK, RestoreOptions, RestorePlan, RestoredMoment, RestoredPartition,
-    RestoredRole, RestoredTopic, StoredSchemaBackup, StoredSchemas,
+    MissingEvidence, OffsetsChoice, RESTORE_MARK, RestoreOptions, RestorePlan, RestoredMoment,
+    RestoredPartition, RestoredRole, RestoredTopic, StoredSchemaBackup, StoredSchemas,
 };
 pub use self::stored::{replay_lane, replay_log, with_journal_entries};

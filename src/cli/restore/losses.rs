@@ -8,14 +8,14 @@ use clap::{Args, ValueEnum};
 
 use crate::cli::{CliError, units};
 use crate::metadata::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
-use crate::migration::RestorePlan;
+use crate::migration::{MissingEvidence, RestorePlan};
 
 /// A message names at most this many groups or topics.
 const NAMED_MAX: usize = 10;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(super) enum RestoreLoss {
-    /// Groups do not process the records again whose results were in topics that are not tiered
+    /// Groups do not process the records again whose results may be lost, as in topics that are not tiered
     Results,
     /// The bucket lacks the offsets of some groups, which begin where their auto.offset.reset says
     GroupOffsets,
@@ -52,6 +52,28 @@ pub(super) fn missing_groups(plan: &RestorePlan) -> impl Iterator<Item = String>
     })
 }
 
+/// Says where results may be lost, and so which groups need `--rewind`.
+fn groups_to_rewind(plan: &RestorePlan) -> String {
+    let cause = match plan.missing_evidence {
+        Some(MissingEvidence::ConfirmedMarks) => {
+            "The bucket does not prove that they were uploaded: it is from a release before format \
+             version 16, or from soon after an upgrade or the first commit"
+        }
+        Some(MissingEvidence::NewestTopics) => {
+            "The newest backup of the metadata is damaged, and may have had further topics"
+        }
+        None => {
+            let topics = Vec::from_iter(plan.incomplete_topics.iter().map(String::as_str));
+            return format!(
+                "These topics do not get all their records back: {}. Add --rewind GROUP for each \
+                 group that writes to one of them",
+                listed(&topics)
+            );
+        }
+    };
+    format!("{cause}. Add --rewind GROUP for each group that writes to any topic")
+}
+
 impl LossChoices {
     pub(super) fn accepts(&self, loss: RestoreLoss) -> bool {
         self.accept_loss.contains(&loss)
@@ -77,14 +99,12 @@ impl LossChoices {
     pub(super) fn refusals(&self, plan: &RestorePlan, takes_newest: bool) -> Vec<String> {
         let (mut refusals, groups) = (Vec::new(), plan.groups_that_may_skip());
         if !groups.is_empty() && !takes_newest && !self.accepts(RestoreLoss::Results) {
-            let topics = Vec::from_iter(plan.incomplete_topics.iter().map(String::as_str));
             refusals.push(format!(
-                "groups would skip records whose results may be lost: {}. These topics do not get \
-                 all their records back: {}. Add --rewind GROUP for each group that writes to one \
-                 of them, and --accept-loss results if the others do not. --rewind '*' lets all \
-                 of these groups process their records again",
+                "groups would skip records whose results may be lost: {}. {}, and --accept-loss \
+                 results if the others do not. --rewind '*' lets all of these groups process their \
+                 records again",
                 listed(&groups),
-                listed(&topics)
+                groups_to_rewind(plan)
             ));
         }
         if !self.accepts(RestoreLoss::GroupOffsets) {

@@ -13,6 +13,8 @@ pub(super) struct StoredHistory {
     /// The intact versions by the partition in their names, oldest first.
     versions: BTreeMap<PartitionIndex, Vec<(VersionName, OffsetsVersion)>>,
     pub(super) marks: EndMarks,
+    /// `marks` without those of releases before format 16.
+    pub(super) confirmed_marks: EndMarks,
     /// A sentence about each object that was passed over.
     pub(super) damaged: BTreeSet<String>,
 }
@@ -37,7 +39,11 @@ impl StoredHistory {
         }
         for name in listing.marks {
             let found = history.intact(objects, &format!("{folder}{name}"), EndMarks::decode)?;
-            history.marks.merge(&found.unwrap_or_default());
+            let found = found.unwrap_or_default();
+            history.marks.merge(&found);
+            if HistoryListing::has_confirmed_marks(&name) {
+                history.confirmed_marks.merge(&found);
+            }
         }
         Ok(history)
     }

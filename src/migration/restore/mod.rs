@@ -15,7 +15,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::history::StoredHistory;
-pub use self::moment::{OffsetsChoice, RestoredMoment};
+pub use self::moment::{MissingEvidence, OffsetsChoice, RestoredMoment};
 use self::objects::Objects;
 pub use self::role::RestoredRole;
 pub use self::schemas::{StoredSchemaBackup, StoredSchemas};
@@ -161,6 +161,7 @@ pub struct RestorePlan {
     pub without_position: BTreeMap<String, i64>,
     /// The topics that may have had results of the restored offsets, and do not get them back.
     pub incomplete_topics: BTreeSet<String>,
+    pub missing_evidence: Option<MissingEvidence>,
     /// `None` if the offsets are the newest, by choice or because the bucket has no history.
     pub moment: Option<RestoredMoment>,
     /// The number of offsets that were lowered.
@@ -197,20 +198,23 @@ fn decode_backup(bytes: &[u8]) -> Result<(Image, Vec<TopicShape>), String> {
     decode().ok_or_else(|| "is damaged".to_owned())
 }
 
-/// The image of the newest intact backup after `chosen`, if there is one.
+/// The image of the newest intact backup after `chosen`, if there is one, and what is missing if a
+/// still newer one is damaged.
 fn newer_image(
     objects: Objects<'_>,
     keys: ClusterKeys,
     backups: &[BackupName],
     chosen: BackupName,
-) -> Result<Option<Image>, String> {
+) -> Result<(Option<Image>, Option<MissingEvidence>), String> {
+    let mut missing = None;
     for name in backups.iter().rev().take_while(|it| **it != chosen) {
         let key = format!("{}{name}", keys.backups());
         if let Some(Ok((image, _))) = objects.read(&key, "", |it| Ok(decode_backup(it)))? {
-            return Ok(Some(image));
+            return Ok((Some(image), missing));
         }
+        missing = Some(MissingEvidence::NewestTopics);
     }
-    Ok(None)
+    Ok((None, missing))
 }
 
 /// The chosen backup may be older than the last restore or recovery, whose producers are in the
@@ -255,7 +259,7 @@ impl RestorePlan {
         let key = format!("{}{backup}", keys.backups());
         let remedy = format!("choose another with --backup, from {} on", backups[0].number);
         let (image, shapes) = objects.read(&key, &remedy, decode_backup)?.ok_or_else(missing)?;
-        let newest = newer_image(objects, keys, &backups, backup)?;
+        let (newest, missing_evidence) = newer_image(objects, keys, &backups, backup)?;
         // The first group may be younger than the chosen backup.
         let offsets_id = |image: &Image| image.topic_named(OFFSETS_TOPIC).map(|topic| topic.id);
         let offsets_topic = offsets_id(&image).or_else(|| offsets_id(newest.as_ref()?));
@@ -291,6 +295,7 @@ impl RestorePlan {
             rewound: BTreeSet::new(),
             without_position: BTreeMap::new(),
             incomplete_topics: BTreeSet::new(),
+            missing_evidence,
             moment: None,
             lowered: 0,
             missing_offsets,

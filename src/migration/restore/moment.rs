@@ -19,6 +19,17 @@ pub enum OffsetsChoice {
     Newest,
 }
 
+/// The reason for which results of the restored offsets may be missing in any topic, even in one
+/// that the backup does not name.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum MissingEvidence {
+    /// The bucket has no history, or the moment depends on marks of a release before format 16, or
+    /// the list of topics has no mark yet.
+    ConfirmedMarks,
+    /// The marks vouch for the topics of the newest backup of the metadata, and that is damaged.
+    NewestTopics,
+}
+
 /// The effect of going back to a consistent moment.
 #[derive(Debug, Default)]
 pub struct RestoredMoment {
@@ -50,12 +61,21 @@ impl RestorePlan {
         for (_, version) in history.newest() {
             self.drop_offsets_of_namesakes(version);
         }
-        if choice == OffsetsChoice::Newest || !history.exists {
+        if choice == OffsetsChoice::Newest {
+            return;
+        }
+        if !history.exists {
+            self.missing_evidence = Some(MissingEvidence::ConfirmedMarks);
             return;
         }
         let least = self.least_covered(&history.marks, newest);
         let number = least.as_ref().map_or(u64::MAX, |(number, _)| *number);
-        let moment = self.rewind(&history.up_to(number));
+        let versions = history.up_to(number);
+        let confirmed = self.least_confirmed(&history.confirmed_marks, newest);
+        if versions.iter().any(|(name, _)| name.number > confirmed) {
+            self.missing_evidence = Some(MissingEvidence::ConfirmedMarks);
+        }
+        let moment = self.rewind(&versions);
         let has_later = history.newest().iter().any(|(name, _)| name.number > number);
         let held_back_by = least.filter(|_| has_later).map(|(_, partition)| partition);
         self.moment =
@@ -72,6 +92,12 @@ impl RestorePlan {
             }
         }
         self.offsets.retain(|_, offsets| !offsets.is_empty());
+    }
+
+    /// The number of [`Self::least_covered`], or 0 if no mark vouches for the list of topics.
+    fn least_confirmed(&self, marks: &EndMarks, newest: Option<&Image>) -> u64 {
+        let has_list = marks.0.contains_key(&LeaderEnd::of_topic_list().id);
+        self.least_covered(marks, newest).filter(|_| has_list).map_or(0, |(number, _)| number)
     }
 
     /// The highest number whose results are restored in all tiered partitions, and the partition
@@ -92,6 +118,14 @@ impl RestorePlan {
                 let id = TopicPartition { topic: topic.id, partition };
                 let epochs = it.manifest.as_ref().map_or(&no_epochs, |it| &it.epochs);
                 all.push((marks.covered(id, it.first_missing.unwrap_or(it.end()), epochs), id));
+            }
+        }
+        // The list's mark vouches for the newest backup, whose further topics may have no folder yet.
+        for topic in newest.into_iter().flat_map(Image::topics) {
+            if asks_for_tiering(&topic.settings) && self.image.topic(topic.id).is_none() {
+                shapes.insert(topic.id, (topic.name.to_string(), 0));
+                let first = TopicPartition { topic: topic.id, partition: PartitionIndex::new(0) };
+                all.push((marks.covered(first, Offset::ZERO, &no_epochs), first));
             }
         }
         // A partition that is newer than the backup of the metadata gets none of its records back.

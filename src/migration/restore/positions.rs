@@ -125,11 +125,12 @@ impl RestorePlan {
     }
 
     /// The groups that may have lost results. The bucket does not tell where a group writes, so these
-    /// are all groups that have consumed restored records while another topic is incomplete.
+    /// are all groups that have consumed restored records while another topic may be incomplete.
     pub fn groups_that_may_skip(&self) -> Vec<&str> {
         let may_skip = |(partition, offset): (&(String, i32), &Offset)| {
             *offset > start_of(&self.topics, partition)
-                && self.incomplete_topics.iter().any(|other| *other != partition.0)
+                && (self.missing_evidence.is_some()
+                    || self.incomplete_topics.iter().any(|other| *other != partition.0))
         };
         let groups = self.offsets.iter().filter(|(_, offsets)| offsets.iter().any(may_skip));
         groups.map(|(group, _)| group.as_str()).collect()

@@ -489,9 +489,16 @@ fn the_bucket_of_each_released_format_is_read_and_continued() {
 fn the_bucket_of_each_released_format_is_restored() {
     for format in FIRST_FORMAT..=VERSION {
         let ((_kept, bucket), folder) = (released(format), Folder::temporary());
-        let mut restore = millstream(&["restore", "--execute", "--json", "--data"]);
-        let output =
-            restore.arg(folder.path().join("data")).args(options(&bucket)).output().unwrap();
+        let restore = |more: &[&str]| {
+            let mut restore = millstream(&["restore", "--execute", "--json", "--data"]);
+            restore.arg(folder.path().join("data")).args(options(&bucket)).args(more);
+            restore.output().unwrap()
+        };
+        if (11..16).contains(&format) {
+            let said = String::from_utf8(restore(&[]).stderr).unwrap();
+            assert!(said.contains("lost: readers. The bucket does not prove"), "{format}: {said}");
+        }
+        let output = restore(&["--accept-loss", "results"]);
         assert!(output.status.success(), "format {format}: {output:?}");
         let node = start_in(folder, &bucket);
         assert_has_numbers(&node, 5000, format);

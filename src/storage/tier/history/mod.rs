@@ -11,7 +11,8 @@
 //! 4. The shard that backs up the metadata marks the list of topics like a partition. So no version
 //!    qualifies that may have results in a topic which the backup lacks.
 //! 5. A new leader marks its log before it takes a record, and the marks of earlier leader epochs
-//!    count only up to that number. Leaders before format 16 lack step 3, and have only this limit.
+//!    count only up to that number. Leaders before format 16 lack steps 3 and 4, so a restore that
+//!    needs their marks asks the operator.
 //!
 //! A missing version or mark only makes a restore go further back.
 

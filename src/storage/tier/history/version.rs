@@ -13,7 +13,10 @@ use crate::tier::manifest::NUMBERS_BELOW;
 use crate::types::{PartitionIndex, Timestamp, Uuid};
 
 const MAGIC: u64 = u64::from_le_bytes(*b"MILLVERS");
-pub(super) const MARKS_PREFIX: &str = "ends-";
+const MARKS_PREFIX: &str = "ends-";
+/// Of the marks that are made with all steps in the [module's comment](super). Earlier releases list
+/// them like their own.
+pub(super) const CONFIRMED_MARKS_PREFIX: &str = "ends-16-";
 /// The partitions of `__share_group_state` have the numbers from this one on. Earlier releases must
 /// parse these names too, since each coordinator has to number its versions above all others.
 const FIRST_SHARE_PARTITION: i32 = 1 << 30;
@@ -72,6 +75,12 @@ impl HistoryListing {
         }
         names.retain(|name| name.starts_with(MARKS_PREFIX));
         Self { versions, marks: names }
+    }
+
+    /// Whether the marks of this name are proof. Those of a release before format 16 may be of a
+    /// deposed leader, and say nothing about new topics.
+    pub fn has_confirmed_marks(name: &str) -> bool {
+        name.starts_with(CONFIRMED_MARKS_PREFIX)
     }
 
     pub fn highest_number(&self) -> Option<u64> {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::barrier::MetadataBarrier;
 use super::thinning::{THINNED_AT, Thinning};
-use super::version::MARKS_PREFIX;
+use super::version::CONFIRMED_MARKS_PREFIX;
 use super::{EndMarks, HistoryListing, LeaderEnd, OffsetsVersion, VersionName};
 use crate::record::crc32c;
 use crate::tier::purge::DELETIONS_MAX;
@@ -71,7 +71,7 @@ pub struct HistoryWriter {
 
 impl HistoryWriter {
     pub fn new(random: u64, due: Instant) -> Self {
-        Self { own_name: format!("{MARKS_PREFIX}{random:016x}"), due, ..Self::default() }
+        Self { own_name: format!("{CONFIRMED_MARKS_PREFIX}{random:016x}"), due, ..Self::default() }
     }
 
     /// When to call [`HistoryWriter::begin`].

@@ -42,6 +42,55 @@ fn groups_whose_results_may_be_lost_need_a_choice() {
 }
 
 #[test]
+fn marks_of_an_earlier_release_need_a_choice_until_new_ones_confirm_the_moment() {
+    let mut it = uploaded(2 * 1024);
+    advance(&it, "job", 1);
+    it.node.stop();
+    let restore = Restore::of(&it);
+    assert_eq!(restore.report(&[])["refusals"], json!([]));
+    for path in history(&it) {
+        fs::rename(&path, path.to_str().unwrap().replace("/ends-16-", "/ends-")).unwrap();
+    }
+    // The backup has no other topic, but the job may have written to a newer one.
+    let said = failure(restore.command(&["--execute"]));
+    assert!(said.contains("may be lost: job. The bucket does not prove"), "{said}");
+    let rewound = restore.report(&["--rewind", "*"]);
+    assert_eq!([&rewound["rewound_groups"], &rewound["refusals"]], [&json!(["job"]), &json!([])]);
+
+    it.node.restart();
+    eventually(|| restore.report(&[]), |plan| plan["refusals"] == json!([]));
+    it.node.stop();
+    it.node = restore.execute(&[]).1;
+    it.assert_reads_from(1, &["--group", "job", "--from", "end", "-n", "1"]);
+}
+
+#[test]
+fn an_earlier_backup_skips_no_results_in_the_topics_of_a_later_one() {
+    let mut it = uploaded(2 * 1024);
+    advance(&it, "job", 1);
+    let restore = Restore::of(&it);
+    let early = restore.report(&[])["backup"].to_string();
+    let known = it.objects("manifest");
+    create_tiered(&it, "output");
+    it.node.produce(&["output"], b"never uploaded\n");
+    advance(&it, "job", 2);
+    eventually(|| restore.report(&[]), |plan| plan["moment"]["held_back_by"] == "output-0");
+    it.node.stop();
+    // The topic's first write to the bucket may fail while the backups and the marks succeed.
+    for manifest in it.objects("manifest").iter().filter(|path| !known.contains(path)) {
+        fs::remove_dir_all(manifest.ancestors().nth(2).unwrap()).unwrap();
+    }
+    let plan = restore.report(&["--backup", &early]);
+    assert_eq!(plan["moment"]["repeated"], json!([{"group": "job", "records": 1}]), "{plan}");
+    assert_eq!(plan["refusals"], json!([]));
+
+    let backups = it.objects("").into_iter().filter(|it| it.parent().unwrap().ends_with("cluster"));
+    fs::write(backups.max().unwrap(), "x").unwrap();
+    let said = failure(restore.command(&["--backup", &early, "--execute"]));
+    assert!(said.contains("may be lost: job. The newest backup of the metadata is"), "{said}");
+}
+
+#[test]
 fn a_group_whose_first_commit_in_a_partition_is_lost_begins_at_its_start() {
     let mut it = uploaded(1024);
     let tiered = "remote.storage.enable=true";
