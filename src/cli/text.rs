@@ -111,6 +111,9 @@ impl Decoder {
     }
 
     fn unify_lines(&mut self, text: &[u8]) -> Vec<u8> {
+        if !self.has_return && !text.contains(&b'\r') {
+            return text.to_vec();
+        }
         let mut lines = Vec::with_capacity(text.len() + 1);
         for &byte in text {
             if core::mem::take(&mut self.has_return) && byte != b'\n' {

@@ -14,7 +14,7 @@ mod versions_tests;
 use self::avro::AvroSchema;
 use self::faults::SchemaFaults;
 use self::json::JsonSchema;
-use self::protobuf::ProtobufSchema;
+use self::protobuf::{MessageEncoder, ProtobufSchema};
 use self::source::SchemaFormat;
 pub use self::source::{
     CompatibilityPolicy, DECODED_BYTES_MAX, DEPTH_MAX, IMPORTS_MAX, ReadDirection,
@@ -149,10 +149,42 @@ impl ParsedSchema {
         any_format!(self, it => it.encode(json, message))
     }
 
+    /// Does once what [`Self::encode`] would repeat for each value.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a Protobuf schema has no such message.
+    pub fn into_encoder(self, message: Option<&str>) -> Result<ValueEncoder, String> {
+        Ok(ValueEncoder(match &self.0 {
+            AnyFormat::Protobuf(schema) => AnyEncoder::Protobuf(schema.encoder(message)?),
+            AnyFormat::Avro(_) | AnyFormat::Json(_) => AnyEncoder::Other(self),
+        }))
+    }
+
     /// # Errors
     ///
     /// Fails if the data does not match the schema, or exceeds a limit.
     pub fn decode(&self, data: &[u8]) -> Result<String, String> {
         any_format!(self, it => it.decode(data))
+    }
+}
+
+enum AnyEncoder {
+    Protobuf(MessageEncoder),
+    Other(ParsedSchema),
+}
+
+/// Encodes many values by one schema, and for Protobuf by one of its messages.
+pub struct ValueEncoder(AnyEncoder);
+
+impl ValueEncoder {
+    /// # Errors
+    ///
+    /// Fails if the JSON does not match the schema.
+    pub fn encode(&self, json: &str) -> Result<Vec<u8>, String> {
+        match &self.0 {
+            AnyEncoder::Protobuf(encoder) => encoder.encode(json),
+            AnyEncoder::Other(schema) => schema.encode(json, None),
+        }
     }
 }

@@ -9,7 +9,7 @@ use crate::cli::schemas::{subject_name, unknown_subject};
 use crate::cli::{Bootstrap, CliError};
 use crate::client::Cluster;
 use crate::registry::client::{RecordPart, RegistryClient, SchemaLabel, VersionChoice, printable};
-use crate::schemas::{ParsedSchema, SchemaType};
+use crate::schemas::{ParsedSchema, SchemaType, ValueEncoder};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Schemas")]
@@ -100,8 +100,7 @@ struct PartEncoder {
     /// The schema's name in messages.
     name: String,
     id: i32,
-    schema: ParsedSchema,
-    message: Option<String>,
+    encoder: ValueEncoder,
 }
 
 impl PartEncoder {
@@ -127,8 +126,9 @@ impl PartEncoder {
             bail!("only Protobuf has messages, and {name} is {}", schema.kind.name());
         }
         let schema = ParsedSchema::parse(&client.source(&schema)?, false);
-        let schema = schema.map_err(|problem| failure!("{name}: {}", printable(&problem)))?;
-        Ok(Self { part, name, id, schema, message: choice.message.map(str::to_owned) })
+        let encoder = schema.and_then(|schema| schema.into_encoder(choice.message));
+        let encoder = encoder.map_err(|problem| failure!("{name}: {}", printable(&problem)))?;
+        Ok(Self { part, name, id, encoder })
     }
 
     /// An empty text is not JSON, and stands for a null key or a tombstone.
@@ -139,7 +139,7 @@ impl PartEncoder {
         if json.is_empty() {
             return Ok(None);
         }
-        let data = self.schema.encode(json, self.message.as_deref());
+        let data = self.encoder.encode(json);
         let data = data.map_err(|problem| {
             printable(&format!("its {part} does not match {}: {problem}", self.name))
         })?;

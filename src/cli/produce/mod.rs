@@ -1,5 +1,6 @@
 //! `millstream produce`.
 
+use std::io::BufRead;
 use std::path::PathBuf;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
@@ -318,14 +319,15 @@ impl<'s> Splitter<'s> {
 
 fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {
     let first = *wanted.first()?;
-    let mut from = 0;
-    loop {
-        let at = from + bytes[from..].iter().position(|byte| *byte == first)?;
+    let mut rest = bytes;
+    // Unlike an iterator, `skip_until` looks at several bytes at once.
+    while rest.skip_until(first).ok()? > 0 {
+        let at = bytes.len() - rest.len() - 1;
         if bytes[at..].starts_with(wanted) {
             return Some(at);
         }
-        from = at + 1;
     }
+    None
 }
 
 #[cfg(test)]

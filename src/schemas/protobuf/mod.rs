@@ -29,6 +29,7 @@ use base64::prelude::BASE64_STANDARD;
 use prost::Message;
 use prost_reflect::{DescriptorPool, FileDescriptor};
 
+pub(crate) use self::encode::MessageEncoder;
 use self::link::ProtoLinker;
 use self::model::ProtoFile;
 use self::options::ProtoOptions;
@@ -81,6 +82,10 @@ impl ProtobufSchema {
         BASE64_STANDARD.encode(file.encode_to_vec())
     }
 
+    pub(crate) fn encoder(&self, message: Option<&str>) -> Result<MessageEncoder, String> {
+        MessageEncoder::new(self.file_of_records()?, message).map_err(displayable)
+    }
+
     /// A file without messages stands for its public import.
     fn file_of_records(&self) -> Result<&FileDescriptor, &'static str> {
         self.exported.iter().find(|it| it.messages().len() > 0).ok_or(NO_MESSAGE)
@@ -111,7 +116,7 @@ impl SchemaFormat for ProtobufSchema {
     }
 
     fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, String> {
-        encode::encode(self.file_of_records()?, json, message).map_err(displayable)
+        self.encoder(message)?.encode(json)
     }
 
     fn decode(&self, data: &[u8]) -> Result<String, String> {

@@ -1,6 +1,7 @@
 //! Converts JSON to a record: the message's indexes, then its data. A value is stored as it is
 //! given, or refused.
 
+mod layout;
 mod scalars;
 mod standard;
 mod writer;
@@ -8,22 +9,32 @@ mod writer;
 use prost::encoding::{WireType, encode_key, encode_varint};
 use prost_reflect::{FileDescriptor, Kind, MessageDescriptor};
 
+use self::layout::PoolLayouts;
 use self::writer::MessageWriter;
 use super::compatibility::all_messages;
-use super::{too_deep, wire};
+use super::{displayable, too_deep, wire};
 use crate::DEPTH_MAX;
 
-pub(super) fn encode(
-    file: &FileDescriptor,
-    json: &str,
-    name: Option<&str>,
-) -> Result<Vec<u8>, String> {
-    let descriptor = find_message(file, name)?;
-    let mut writer = MessageWriter::default();
-    writer.out.reserve(json.len());
-    put_indexes(&descriptor, &mut writer.out);
+/// Encodes the records of one message.
+pub(crate) struct MessageEncoder(PoolLayouts);
+
+impl MessageEncoder {
+    pub(super) fn new(file: &FileDescriptor, name: Option<&str>) -> Result<Self, String> {
+        find_message(file, name).map(|message| Self(PoolLayouts::new(&message)))
+    }
+
+    pub(crate) fn encode(&self, json: &str) -> Result<Vec<u8>, String> {
+        encode(&self.0, json).map_err(displayable)
+    }
+}
+
+fn encode(layouts: &PoolLayouts, json: &str) -> Result<Vec<u8>, String> {
+    let message = &layouts.messages[0];
+    let descriptor = &message.descriptor;
+    let mut writer = MessageWriter::new(layouts, Vec::with_capacity(json.len()));
+    put_indexes(descriptor, &mut writer.out);
     let mut reader = serde_json::Deserializer::from_str(json);
-    let Err(error) = writer.message(&descriptor, &mut reader).and_then(|()| reader.end()) else {
+    let Err(error) = writer.message(message, &mut reader).and_then(|()| reader.end()) else {
         return Ok(writer.out);
     };
     if !error.is_data() {
@@ -55,7 +66,6 @@ fn find_message(file: &FileDescriptor, name: Option<&str>) -> Result<MessageDesc
     let Some(name) = name.map(|it| it.trim_start_matches('.')) else {
         return file.messages().next().ok_or_else(|| super::NO_MESSAGE.to_owned());
     };
-    // This runs for each record, so the usual names are found without a list of all messages.
     let suffix = format!(".{name}");
     let named = |name: &str| {
         let found = file.parent_pool().get_message_by_name(name);

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use base64::Engine;
 use base64::alphabet::{STANDARD, URL_SAFE};
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use prost::encoding::{WireType, encode_varint};
+use prost::encoding::WireType;
 use prost_reflect::Kind;
 
 use crate::ordered::numbers::{BinaryFloat, check_digits, exact_integer, nearest_float};
@@ -68,8 +68,21 @@ pub(super) fn from_base64(text: &str) -> Result<Vec<u8>, String> {
         .map_err(|_| format!("expected bytes in base64, found \"{text:.100}\""))
 }
 
+/// Like prost's function, which makes a call to copy each byte.
+pub(super) fn put_varint(mut number: u64, out: &mut Vec<u8>) {
+    while number >= 0x80 {
+        out.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    out.push(number as u8);
+}
+
+pub(super) fn put_key(number: u32, wire_type: WireType, out: &mut Vec<u8>) {
+    put_varint(u64::from(number) << 3 | wire_type as u64, out);
+}
+
 fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
-    encode_varint(bytes.len() as u64, out);
+    put_varint(bytes.len() as u64, out);
     out.extend_from_slice(bytes);
 }
 
@@ -77,7 +90,7 @@ fn put_bits(kind: &Kind, bits: u64, out: &mut Vec<u8>) {
     match kind.wire_type() {
         WireType::ThirtyTwoBit => out.extend_from_slice(&(bits as u32).to_le_bytes()),
         WireType::SixtyFourBit => out.extend_from_slice(&bits.to_le_bytes()),
-        _ => encode_varint(bits, out),
+        _ => put_varint(bits, out),
     }
 }
 

@@ -8,8 +8,9 @@ use serde::de::Error as _;
 use serde_json::value::RawValue;
 use serde_json::{Error, Result};
 
+use super::layout::{MessageLayout, PoolLayouts};
 use super::scalars::{from_base64, unquoted};
-use super::writer::{MessageWriter, TargetField};
+use super::writer::MessageWriter;
 use crate::ordered::{RepeatedKeys, raw_members};
 use crate::protobuf::decode::{FORMATTED, is_value_in_any, message_of_url, standard_name};
 
@@ -17,14 +18,14 @@ use crate::protobuf::decode::{FORMATTED, is_value_in_any, message_of_url, standa
 const TIMESTAMP_SECONDS: core::ops::RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
 const DURATION_SECONDS_MAX: u64 = 315_576_000_000;
 
-impl MessageWriter {
+impl MessageWriter<'_> {
     pub(super) fn standard_message(
         &mut self,
-        message: &MessageDescriptor,
+        message: &MessageLayout,
         json: &RawValue,
     ) -> Result<()> {
-        let number = match (standard_name(message), json.get().as_bytes().first()) {
-            ("Any", _) => return self.any(message, json),
+        let number = match (standard_name(&message.descriptor), json.get().as_bytes().first()) {
+            ("Any", _) => return self.any(&message.descriptor, json),
             // The decoder prints the fields of a value that has no standard string.
             (name, Some(b'{')) if FORMATTED.contains(&name) => {
                 return self.fields(message, json, None);
@@ -38,7 +39,7 @@ impl MessageWriter {
             ("Value", _) => 2,
             _ => 1,
         };
-        self.field(&TargetField::numbered::<Error>(message, number)?, json)
+        self.field(message.numbered::<Error>(number)?, json)
     }
 
     fn formatted(&mut self, name: &str, json: &RawValue) -> Result<()> {
@@ -78,13 +79,13 @@ impl MessageWriter {
             member("value").filter(|_| members.len() == 2),
         ) {
             (Some(message), Some(value)) if is_value_in_any(&message) => {
-                self.unless_empty(2, |writer| writer.message(&message, value))
+                self.packed(&message, |writer, layout| writer.message(layout, value))
             }
             (Some(message), _)
                 if !is_value_in_any(&message) || standard_name(&message) == "Empty" =>
             {
-                self.unless_empty(2, |writer| {
-                    writer.nested(|writer| writer.fields(&message, json, Some("@type")))
+                self.packed(&message, |writer, layout| {
+                    writer.nested(|writer| writer.fields(layout, json, Some("@type")))
                 })
             }
             (Some(_), _) => {
@@ -100,6 +101,26 @@ impl MessageWriter {
             }
             (None, None) => Err(Error::custom(format!("the schema has no message for {url}"))),
         }
+    }
+
+    /// Writes the value of an `Any`.
+    fn packed(
+        &mut self,
+        message: &MessageDescriptor,
+        inside: impl FnOnce(&mut MessageWriter<'_>, &MessageLayout) -> Result<()>,
+    ) -> Result<()> {
+        self.unless_empty(2, |writer| {
+            if let Some(layout) = writer.layouts.find(message) {
+                return inside(writer, layout);
+            }
+            // A standard message that the schema does not import is of another pool.
+            let layouts = PoolLayouts::new(message);
+            let mut inner = MessageWriter::new(&layouts, core::mem::take(&mut writer.out));
+            inner.depth = writer.depth;
+            let written = inside(&mut inner, &layouts.messages[0]);
+            (writer.out, writer.path) = (inner.out, inner.path);
+            written
+        })
     }
 }
 

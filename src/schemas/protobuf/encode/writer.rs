@@ -10,69 +10,15 @@ use core::fmt;
 use core::ops::Range;
 use std::borrow::Cow;
 
-use prost::encoding::{WireType, encode_key, encode_varint};
-use prost_reflect::prost_types::field_descriptor_proto::Label;
-use prost_reflect::{Kind, MessageDescriptor};
+use prost::encoding::WireType;
 use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-use super::scalars::{NULL_VALUE, put_map_key, put_scalar};
+use super::layout::{MessageLayout, PoolLayouts, TargetField};
+use super::scalars::{put_key, put_map_key, put_scalar, put_varint};
 use crate::DEPTH_MAX;
-use crate::protobuf::decode::{has_own_json, standard_name};
 use crate::protobuf::too_deep;
-
-/// A field or an extension.
-pub(super) struct TargetField {
-    number: u32,
-    kind: Kind,
-    is_list: bool,
-    is_map: bool,
-    is_group: bool,
-    is_packed: bool,
-    /// Whether a zero is written.
-    has_presence: bool,
-    /// The index of the field's oneof.
-    oneof: Option<i32>,
-}
-
-macro_rules! target {
-    ($field:ident) => {
-        TargetField {
-            number: $field.number(),
-            kind: $field.kind(),
-            is_list: $field.is_list(),
-            is_map: $field.is_map(),
-            is_group: $field.is_group(),
-            is_packed: $field.is_packed(),
-            has_presence: $field.supports_presence(),
-            oneof: $field.field_descriptor_proto().oneof_index,
-        }
-    };
-}
-
-impl TargetField {
-    fn named(message: &MessageDescriptor, key: &str) -> Option<Self> {
-        let field = message.get_field_by_json_name(key).or_else(|| message.get_field_by_name(key));
-        (field.map(|it| target!(it)))
-            .or_else(|| message.get_extension_by_json_name(key).map(|it| target!(it)))
-    }
-
-    pub(super) fn numbered<E: Error>(message: &MessageDescriptor, number: u32) -> Result<Self, E> {
-        let missing = || E::custom(format!("{} has no field {number}", message.full_name()));
-        message.get_field(number).map(|it| target!(it)).ok_or_else(missing)
-    }
-
-    /// For any other field, `null` means that it is absent.
-    fn stores_null(&self) -> bool {
-        match &self.kind {
-            _ if self.is_list => false,
-            Kind::Message(message) => standard_name(message) == "Value",
-            Kind::Enum(symbols) => symbols.full_name() == NULL_VALUE,
-            _ => false,
-        }
-    }
-}
 
 /// A field of a message or an entry of a map, as ranges of the output.
 struct WrittenPart {
@@ -83,25 +29,34 @@ struct WrittenPart {
     key: Range<usize>,
 }
 
-#[derive(Default)]
-pub(super) struct MessageWriter {
+pub(super) struct MessageWriter<'l> {
+    pub(super) layouts: &'l PoolLayouts,
     pub(super) out: Vec<u8>,
     /// The place of an error, such as `.lines[2].price`. It grows as the error is passed up.
     pub(super) path: String,
     /// The parts of all open objects, those of the innermost one last.
     parts: Vec<WrittenPart>,
     /// The open messages, counted as the decoder does.
-    depth: usize,
+    pub(super) depth: usize,
 }
 
-impl MessageWriter {
+impl<'l> MessageWriter<'l> {
+    pub(super) fn new(layouts: &'l PoolLayouts, out: Vec<u8>) -> Self {
+        Self { layouts, out, path: String::new(), parts: Vec::with_capacity(16), depth: 0 }
+    }
+
+    /// The field's type, if that is a message.
+    fn message_of(&self, field: &TargetField) -> Option<&'l MessageLayout> {
+        field.message.map(|index| &self.layouts.messages[index])
+    }
+
     pub(super) fn message<'de, D: Deserializer<'de>>(
         &mut self,
-        message: &MessageDescriptor,
+        message: &MessageLayout,
         input: D,
     ) -> Result<(), D::Error> {
         self.nested(|writer| {
-            if !has_own_json(message) {
+            if !message.has_own_json {
                 return writer.fields(message, input, None);
             }
             let json = <&RawValue>::deserialize(input)?;
@@ -112,7 +67,7 @@ impl MessageWriter {
     /// Reads an object with the message's fields, and possibly with the key `ignored`.
     pub(super) fn fields<'de, D: Deserializer<'de>>(
         &mut self,
-        message: &MessageDescriptor,
+        message: &MessageLayout,
         input: D,
         ignored: Option<&str>,
     ) -> Result<(), D::Error> {
@@ -137,8 +92,8 @@ impl MessageWriter {
         field: &TargetField,
         input: D,
     ) -> Result<(), D::Error> {
-        match &field.kind {
-            Kind::Message(entry) if field.is_map => {
+        match self.message_of(field) {
+            Some(entry) if field.is_map => {
                 input.deserialize_map(EntriesVisitor { writer: self, number: field.number, entry })
             }
             _ if field.is_list => input.deserialize_seq(ItemsVisitor { writer: self, field }),
@@ -160,20 +115,20 @@ impl MessageWriter {
         input: D,
     ) -> Result<usize, D::Error> {
         if field.is_group {
-            encode_key(field.number, WireType::StartGroup, &mut self.out);
+            put_key(field.number, WireType::StartGroup, &mut self.out);
         } else if !field.is_packed {
-            encode_key(field.number, field.kind.wire_type(), &mut self.out);
+            put_key(field.number, field.wire_type, &mut self.out);
         }
         let start = self.out.len();
-        match &field.kind {
-            Kind::Message(message) if field.is_group => {
+        match self.message_of(field) {
+            Some(message) if field.is_group => {
                 self.message(message, input)?;
-                encode_key(field.number, WireType::EndGroup, &mut self.out);
+                put_key(field.number, WireType::EndGroup, &mut self.out);
             }
-            Kind::Message(message) => self.with_length(|writer| writer.message(message, input))?,
-            kind => {
+            Some(message) => self.with_length(|writer| writer.message(message, input))?,
+            None => {
                 let json = <&RawValue>::deserialize(input)?.get();
-                put_scalar(kind, json, &mut self.out).map_err(Error::custom)?;
+                put_scalar(&field.kind, json, &mut self.out).map_err(Error::custom)?;
             }
         }
         Ok(start)
@@ -189,7 +144,7 @@ impl MessageWriter {
             self.out[start] = length as u8;
         } else {
             let mut prefix = Vec::new();
-            encode_varint(length as u64, &mut prefix);
+            put_varint(length as u64, &mut prefix);
             self.out.splice(start..=start, prefix);
         }
         Ok(())
@@ -202,7 +157,7 @@ impl MessageWriter {
         inside: impl FnOnce(&mut Self) -> Result<(), E>,
     ) -> Result<(), E> {
         let start = self.out.len();
-        encode_key(number, WireType::LengthDelimited, &mut self.out);
+        put_key(number, WireType::LengthDelimited, &mut self.out);
         let empty_end = self.out.len() + 1;
         self.with_length(inside)?;
         if self.out.len() == empty_end {
@@ -233,17 +188,17 @@ impl MessageWriter {
 #[derive(Deserialize)]
 struct ObjectKey<'a>(#[serde(borrow)] Cow<'a, str>);
 
-struct FieldsVisitor<'a> {
-    writer: &'a mut MessageWriter,
-    message: &'a MessageDescriptor,
+struct FieldsVisitor<'a, 'l> {
+    writer: &'a mut MessageWriter<'l>,
+    message: &'a MessageLayout,
     ignored: Option<&'a str>,
 }
 
-impl<'de> Visitor<'de> for FieldsVisitor<'_> {
+impl<'de> Visitor<'de> for FieldsVisitor<'_, '_> {
     type Value = ();
 
     fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "an object for {}", self.message.full_name())
+        write!(out, "an object for {}", self.message.descriptor.full_name())
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
@@ -254,11 +209,11 @@ impl<'de> Visitor<'de> for FieldsVisitor<'_> {
                 members.next_value::<&RawValue>()?;
                 continue;
             }
-            let Some(field) = TargetField::named(message, &key) else {
+            let Some(field) = message.named(&key) else {
                 return Err(writer.in_field(&key, Error::custom("the schema has no such field")));
             };
             let field_start = writer.out.len();
-            let written = members.next_value_seed(FieldSeed { writer, field: &field });
+            let written = members.next_value_seed(FieldSeed { writer, field });
             written.map_err(|error| writer.in_field(&key, error))?;
             let bytes = field_start..writer.out.len();
             oneofs.extend(field.oneof.filter(|_| !bytes.is_empty()));
@@ -275,26 +230,22 @@ impl<'de> Visitor<'de> for FieldsVisitor<'_> {
 
 /// Both lists are sorted.
 fn check_fields(
-    message: &MessageDescriptor,
+    message: &MessageLayout,
     parts: &[WrittenPart],
     oneofs: &[i32],
 ) -> Result<(), String> {
-    let declared = message.descriptor_proto();
     if let Some([part, _]) = parts.array_windows().find(|[one, next]| one.number == next.number) {
-        let name = message.get_field(part.number).map(|it| it.name().to_owned());
-        return Err(format!(
-            "the field {} is given twice",
-            name.unwrap_or(part.number.to_string())
-        ));
+        return Err(format!("the field {} is given twice", message.name_of(part.number)));
     }
     if let Some([index, _]) = oneofs.array_windows().find(|[one, next]| one == next) {
-        let name = declared.oneof_decl.get(*index as usize).map_or("", |it| it.name());
+        let declared = &message.descriptor.descriptor_proto().oneof_decl;
+        let name = declared.get(*index as usize).map_or("", |it| it.name());
         return Err(format!("several fields of the oneof {name} are given"));
     }
-    for field in declared.field.iter().filter(|it| it.label == Some(Label::Required as i32)) {
-        let found = parts.binary_search_by_key(&field.number().cast_unsigned(), |it| it.number);
+    for number in &message.required {
+        let found = parts.binary_search_by_key(number, |it| it.number);
         if !found.is_ok_and(|at| !parts[at].bytes.is_empty()) {
-            let (message, field) = (message.full_name(), field.name());
+            let (message, field) = (message.descriptor.full_name(), message.name_of(*number));
             return Err(format!("the required field {message}.{field} is missing"));
         }
     }
@@ -302,24 +253,20 @@ fn check_fields(
 }
 
 /// The value of a field in a message, which may be `null`.
-struct FieldSeed<'a> {
-    writer: &'a mut MessageWriter,
+struct FieldSeed<'a, 'l> {
+    writer: &'a mut MessageWriter<'l>,
     field: &'a TargetField,
 }
 
-impl<'de> DeserializeSeed<'de> for FieldSeed<'_> {
+impl<'de> DeserializeSeed<'de> for FieldSeed<'_, '_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, input: D) -> Result<(), D::Error> {
-        if self.field.stores_null() {
-            self.visit_some(input)
-        } else {
-            input.deserialize_option(self)
-        }
+        if self.field.stores_null { self.visit_some(input) } else { input.deserialize_option(self) }
     }
 }
 
-impl<'de> Visitor<'de> for FieldSeed<'_> {
+impl<'de> Visitor<'de> for FieldSeed<'_, '_> {
     type Value = ();
 
     fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -336,12 +283,12 @@ impl<'de> Visitor<'de> for FieldSeed<'_> {
 }
 
 /// An item of a list or a value of a map. Neither can be absent.
-struct ElementSeed<'a> {
-    writer: &'a mut MessageWriter,
+struct ElementSeed<'a, 'l> {
+    writer: &'a mut MessageWriter<'l>,
     field: &'a TargetField,
 }
 
-impl<'de> DeserializeSeed<'de> for ElementSeed<'_> {
+impl<'de> DeserializeSeed<'de> for ElementSeed<'_, '_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, input: D) -> Result<(), D::Error> {
@@ -349,12 +296,12 @@ impl<'de> DeserializeSeed<'de> for ElementSeed<'_> {
     }
 }
 
-struct ItemsVisitor<'a> {
-    writer: &'a mut MessageWriter,
+struct ItemsVisitor<'a, 'l> {
+    writer: &'a mut MessageWriter<'l>,
     field: &'a TargetField,
 }
 
-impl<'de> Visitor<'de> for ItemsVisitor<'_> {
+impl<'de> Visitor<'de> for ItemsVisitor<'_, '_> {
     type Value = ();
 
     fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -363,7 +310,7 @@ impl<'de> Visitor<'de> for ItemsVisitor<'_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
         let Self { writer, field } = self;
-        let mut write_items = |writer: &mut MessageWriter| {
+        let mut write_items = |writer: &mut MessageWriter<'_>| {
             for position in 0_usize.. {
                 let item = items.next_element_seed(ElementSeed { writer, field });
                 let item =
@@ -382,13 +329,13 @@ impl<'de> Visitor<'de> for ItemsVisitor<'_> {
     }
 }
 
-struct EntriesVisitor<'a> {
-    writer: &'a mut MessageWriter,
+struct EntriesVisitor<'a, 'l> {
+    writer: &'a mut MessageWriter<'l>,
     number: u32,
-    entry: &'a MessageDescriptor,
+    entry: &'a MessageLayout,
 }
 
-impl<'de> Visitor<'de> for EntriesVisitor<'_> {
+impl<'de> Visitor<'de> for EntriesVisitor<'_, '_> {
     type Value = ();
 
     fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -397,16 +344,16 @@ impl<'de> Visitor<'de> for EntriesVisitor<'_> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
         let Self { writer, number, entry } = self;
-        let key_kind = TargetField::numbered(entry, 1)?.kind;
-        let field = &TargetField::numbered(entry, 2)?;
+        let key_kind = &entry.numbered(1)?.kind;
+        let field = entry.numbered(2)?;
         let (first, start) = (writer.parts.len(), writer.out.len());
         while let Some(ObjectKey(key)) = members.next_key()? {
             let (entry_start, mut key_bytes, mut body_bytes) = (writer.out.len(), 0, 0);
-            encode_key(number, WireType::LengthDelimited, &mut writer.out);
+            put_key(number, WireType::LengthDelimited, &mut writer.out);
             let written = writer.with_length(|writer| {
                 let body_start = writer.out.len();
-                encode_key(1, key_kind.wire_type(), &mut writer.out);
-                put_map_key(&key_kind, &key, &mut writer.out).map_err(Error::custom)?;
+                put_key(1, key_kind.wire_type(), &mut writer.out);
+                put_map_key(key_kind, &key, &mut writer.out).map_err(Error::custom)?;
                 key_bytes = writer.out.len() - body_start;
                 writer.nested(|writer| members.next_value_seed(ElementSeed { writer, field }))?;
                 body_bytes = writer.out.len() - body_start;

@@ -107,6 +107,22 @@ repeated M a = 1; | {'a':[{},{'b':1}]} | !field 'a[1].b': the schema has no such
 }
 
 #[test]
+fn an_any_has_any_message_of_the_file_or_a_standard_one_without_its_import() {
+    let text = "syntax = 'proto3'; import 'google/protobuf/any.proto'; \
+        message M { google.protobuf.Any a = 1; N b = 2; } \
+        message N { int32 c = 1; } message O { N d = 1; }";
+    let schema = parse(SchemaType::Protobuf, text);
+    let encoder = parse(SchemaType::Protobuf, text).into_encoder(Some("M")).unwrap();
+    for json in [
+        "{'a':{'@type':'/google.protobuf.Struct','value':{'k':[1.5]}},'b':{'c':1}}",
+        "{'a':{'@type':'/O','d':{'c':2}}}",
+    ] {
+        let record = encoder.encode(&quoted(json)).unwrap();
+        assert_eq!(schema.decode(&record).unwrap(), quoted(json));
+    }
+}
+
+#[test]
 fn equal_values_have_equal_bytes() {
     let schema = proto3("int32 a = 1; map<string, int32> b = 2; @Any c = 3;");
     let [one, other] = [
