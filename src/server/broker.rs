@@ -148,7 +148,7 @@ impl Broker {
         let slots = Arc::new(Slots::new(budget.clients));
         let loads: Arc<[PublishedLoad]> =
             configs.iter().map(|_| PublishedLoad::default()).collect();
-        let (budgets, mut cores) = (DiskBudgets::of(&configs[0]), Vec::new());
+        let (budgets, mut cores, stopped) = (DiskBudgets::of(&configs[0]), Vec::new(), Vec::new());
         let (meshes, totals) = (Mesh::new(&wakers), LimitTotals::default());
         let (client_metrics, pushed) = ClientMetrics::start().map_err(StartError::Core)?;
         let (observer, questions) = Observer::new(&wakers, client_metrics, Arc::clone(&security));
@@ -198,7 +198,6 @@ impl Broker {
             let core = thread::Builder::new().name(name).spawn(run).map_err(StartError::Core)?;
             cores.push(core);
         }
-        let stopped = Vec::new();
         Ok(Self { cores, stopped, counts, budgets, stop, wakers, observer, serving, ends, lock })
     }
 

@@ -20,7 +20,11 @@ ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
 TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 BINARY = pathlib.Path(os.environ.get("MILLSTREAM", TARGET / "install" / "bin" / "millstream"))
 # Brokers that run side by side would compete for the default admin port. No case here tests the retention timer.
-SETTINGS = ("admin.listen=", "log.retention.check.interval.ms=86400000")
+SETTINGS = (
+    "admin.listen=", "log.retention.check.interval.ms=86400000",
+    # Many brokers share the disk, so a measurement of it would say little.
+    "disk.bytes.per.second=2000000000", "disk.operations.per.second=1000000",
+)
 
 
 def command(directory, port, settings):

@@ -26,7 +26,7 @@ const MB: u64 = 1_000_000;
 /// A broker that logs each batch has 2. A value below the range means that writes are still pending.
 /// The journal of ext4 adds up to a quarter at these low rates.
 const BYTES_PER_BYTE: std::ops::Range<f64> = 0.95..1.4;
-/// On a busy machine the broker may misjudge its disk, and log batches whole until its next trial. So
+/// On a busy machine the broker may misjudge its disk, and log batches whole for a while. So
 /// the warm-up lasts until a window is within the bounds, but at most this many windows.
 const WINDOWS_MAX: usize = 25;
 /// The broker and its load inherit this, so that the disk is their limit and not the other tests.

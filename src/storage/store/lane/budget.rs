@@ -94,11 +94,14 @@ impl Budget {
         self.work.maintenance_bytes += self.scheduler.cost(op) as u64;
     }
 
-    /// The time for which operations are saved up. A long round needs all since the last one.
+    /// The time for which operations are saved up. A saturated disk ends its rounds unevenly, so
+    /// those of a heavy load need what earlier ones have left, and all since the last one.
     #[inline]
     fn saved_time(&self, now: Instant) -> Duration {
         match self.pace.shortage {
-            DiskShortage::Bytes => now.since(self.round_begun).clamp(SAVED_TIME, ROUND_TIME_MAX),
+            DiskShortage::Bytes => {
+                now.since(self.round_begun).clamp(4 * SAVED_TIME, ROUND_TIME_MAX)
+            }
             _ => SAVED_TIME,
         }
     }
