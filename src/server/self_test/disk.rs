@@ -88,15 +88,15 @@ fn rates_of(
 
     let (begun, before) = (Instant::now(), others().0);
     let (rate, count) = steady_rate(RATES_LARGE_STREAMS, RATES_TIME, RATES_PIECES_MAX, |number| {
-        write(piece, number % pieces * PIECE_BYTES)
+        write(piece, number % pieces * PIECE_BYTES)?;
+        // Otherwise a cache in the disk would collect them all, and the next commit would wait for that.
+        file.sync_data().map_err(failed("sync"))
     })?;
     let bytes_per_second =
         (rate * PIECE_BYTES as f64) as u64 + per_second(others().0 - before, begun);
 
-    // A cache in the disk would still be busy with the large writes.
-    file.sync_data().map_err(failed("sync"))?;
-    // Adjacent blocks could be merged into one write.
-    let places = count.min(pieces) * PIECE_BYTES / (2 * BLOCK_BYTES as u64);
+    // Adjacent blocks could be merged into one write. Few places leave little to flush.
+    let places = count.min(pieces).min(RATES_LARGE_STREAMS as u64) * PIECE_BYTES / (2 * BLOCK_BYTES as u64);
     let (begun, before) = (Instant::now(), others().1);
     let (rate, _) = steady_rate(RATES_SMALL_STREAMS, RATES_TIME, RATES_BLOCKS_MAX, |number| {
         write(&piece[..BLOCK_BYTES], number % places * 2 * BLOCK_BYTES as u64)

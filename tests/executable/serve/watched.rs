@@ -36,8 +36,9 @@ fn a_disk_is_measured_once_and_again_if_its_file_is_damaged_or_from_another_plac
         };
         let (broker, said) = std::iter::repeat_with(attempt).take(20).flatten().next().unwrap();
         assert!(said.contains(source), "{said}");
-        let assumed = || broker.metric_sum("millstream_device_assumed_operations_per_second");
-        eventually(assumed, |it| it.as_ref().is_ok_and(|it| *it > 0.0));
+        let name = "millstream_device_assumed_operations_per_second";
+        let is_logged = |rate: &f64| said.contains(&format!(" and {rate} writes"));
+        eventually(|| broker.metric_sum(name).unwrap_or_default(), is_logged);
         let (_, line) = said.split_once("the disk of ").unwrap();
         let (directory, rates) = line.split_once(" takes ").unwrap();
         let file = std::path::Path::new(directory).join("disk.rates");
