@@ -96,7 +96,8 @@ fn rates_of(
         (rate * PIECE_BYTES as f64) as u64 + per_second(others().0 - before, begun);
 
     // Adjacent blocks could be merged into one write. Few places leave little to flush.
-    let places = count.min(pieces).min(RATES_LARGE_STREAMS as u64) * PIECE_BYTES / (2 * BLOCK_BYTES as u64);
+    let places =
+        count.min(pieces).min(RATES_LARGE_STREAMS as u64) * PIECE_BYTES / (2 * BLOCK_BYTES as u64);
     let (begun, before) = (Instant::now(), others().1);
     let (rate, _) = steady_rate(RATES_SMALL_STREAMS, RATES_TIME, RATES_BLOCKS_MAX, |number| {
         write(&piece[..BLOCK_BYTES], number % places * 2 * BLOCK_BYTES as u64)
