@@ -21,7 +21,7 @@ use crate::record::HEADER_BYTES;
 use crate::store::directories::{Directories, FIRST};
 use crate::store::output::Outputs;
 use crate::store::table::PartitionTable;
-use crate::store::{DiskShortage, Owner, StoreConfig};
+use crate::store::{DiskPace, DiskShortage, Owner, StoreConfig};
 use crate::types::{Instant, Position};
 use crate::wal::EntryKind;
 
@@ -157,7 +157,9 @@ impl Lane {
             (*slot, if log.is_starved() || is_behind { 0 } else { it.waiting_bytes })
         };
         let mut waiting: Vec<_> = queue.slots().iter().map(enter).collect();
-        let terms = RoundTerms::of(pace, shortage, config.sync_bytes);
+        // A fast disk logs small partitions only because that is faster for a client that waits.
+        let assumed = pace.assumed.filter(|_| queue.is_awaited());
+        let terms = RoundTerms::of(&DiskPace { assumed, ..*pace }, shortage, config.sync_bytes);
         // The syncs on another disk are not the budget's.
         let is_free = queue.is_on_other_disk;
         let operations = if is_free { u64::MAX } else { self.budget.available_operations(now) };
