@@ -82,12 +82,11 @@ USUAL = [
     """, BUILT, PREPARED),
     Stage("process", FOREGROUND, f"{RUST_TESTS} run process,mounts", BUILT, ("unit",), programs=MKFS,
           root_for="mount file systems"),
-    # The cases of these stages share one pool, which fills the cores. The gate's few begin beside `process`, which
-    # mostly waits.
+    # The cases of these stages share one pool, which fills the cores.
     Stage("some_clients", FOREGROUND, f"tests/clients/run {' '.join(GATE_CLIENTS.split())}",
-          ("optimized", "install"), ("unit",)),
+          ("optimized", "install"), RUST),
     Stage("some_clusters", FOREGROUND, f"tests/chaos/run {' '.join(GATE_CLUSTERS.split())}", (*BUILT, "install"),
-          ("unit",), root_for=NAMESPACES),
+          RUST, root_for=NAMESPACES),
     Stage("clients", FOREGROUND, "tests/clients/run", INSTALLED, RUST),
     Stage("suites", FOREGROUND, "tests/clients/suites/run", INSTALLED, RUST),
     Stage("packaging", FOREGROUND, "tests/packaging/run", INSTALLED, RUST, root_for=NAMESPACES),
@@ -180,7 +179,7 @@ def timings(manual: str) -> dict[str, Timing]:
     if odd := budgets.keys() ^ {*STAGES, GATE_ROW, ALL_ROW}:
         raise SystemExit(f"the budgets in {MANUAL} and the stages differ in: {', '.join(sorted(odd))}")
     # The foreground may leave the background no CPU time until it ends, and the stages of the pool end together.
-    longest = budgets | {it.name: budgets[ALL_ROW] for it in USUAL if it.lane is BACKGROUND or "unit" in it.after}
+    longest = budgets | {it.name: budgets[ALL_ROW] for it in USUAL if it.lane is BACKGROUND or it.after == RUST}
     # So may `replay` and `production`, beside which `planted` builds its own simulator.
     longest["planted"] += budgets["replay"] + budgets["production"]
     return {name: Timing(seconds, 2 * longest[name] + 600) for name, seconds in budgets.items()}
