@@ -78,7 +78,7 @@ pub struct DiskPace {
     pub shares_syncs: bool,
     /// The shard's part of the disk's operations.
     pub operations_per_second: Option<NonZeroU64>,
-    /// The shard's part of the bytes that clients leave, for segment writes that nobody waits for.
+    /// The shard's part of the bytes that clients leave, for segment writes that no client awaits.
     pub background_bytes_per_second: Option<NonZeroU64>,
     /// The bytes a second that all shards append.
     pub load: u64,
@@ -88,7 +88,7 @@ pub struct DiskPace {
 
 /// The budget of one disk, which all shards share.
 ///
-/// A disk takes so many bytes and so many operations a second, and the two limits are independent,
+/// A disk has a limit on its bytes a second and one on its operations. The two are independent,
 /// as those of a cloud volume are. Each shard [reports](Self::report) its work every few
 /// milliseconds, and gets its [`DiskPace`]. Nothing is tried out: the pace follows from the rates
 /// and from the present load.
