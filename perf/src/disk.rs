@@ -23,7 +23,10 @@ const DIRTY_BYTES_MAX: u64 = 128 << 20;
 pub(crate) struct DiskModel {
     file_system: JournaledFileSystem,
     pub(crate) bytes_per_second: Option<u64>,
-    writes_per_second: Option<u64>,
+    pub(crate) writes_per_second: Option<u64>,
+    /// If set, the limits apply before the broker starts and measures its disk.
+    #[serde(default)]
+    pub(crate) from_start: bool,
 }
 
 pub(crate) struct MemoryDisk {
@@ -34,7 +37,7 @@ pub(crate) struct MemoryDisk {
 }
 
 impl MemoryDisk {
-    /// Mounts a new disk, still without limits. `file_system` overrides that of the model.
+    /// Mounts a new disk, with its limits only if they apply from the start. `file_system` overrides that of the model.
     pub(crate) fn over(
         directory: &Path,
         model: DiskModel,
@@ -43,7 +46,11 @@ impl MemoryDisk {
         let mount = LoopMount::in_memory(directory, file_system.unwrap_or(model.file_system))?;
         let device = LimitedDevice::below(directory)?;
         device.bound_dirty_bytes(DIRTY_BYTES_MAX)?;
-        Ok(Self { model, device, _mount: mount })
+        let disk = Self { model, device, _mount: mount };
+        if model.from_start {
+            disk.apply_limits()?;
+        }
+        Ok(disk)
     }
 
     pub(crate) fn apply_limits(&self) -> io::Result<()> {

@@ -28,8 +28,9 @@ const TRAIL_SECONDS: u64 = 2;
 pub(crate) struct DiskFault {
     /// The number of the node's log directory, from 1.
     directory: usize,
-    /// With 0, the disk hangs.
-    writes_per_second: u64,
+    /// With 0, the disk hangs. A limit that is left out stays that of the healthy disk.
+    writes_per_second: Option<u64>,
+    bytes_per_second: Option<u64>,
     /// The time between the fault and the measured seconds.
     grace_seconds: u64,
 }
@@ -80,8 +81,11 @@ impl DiskFault {
 
     fn set(self, disk: &MemoryDisk, is_faulty: bool) -> io::Result<()> {
         match self.writes_per_second {
-            0 => disk.device.set_frozen(is_faulty),
-            writes if is_faulty => disk.device.limit(disk.model.bytes_per_second, Some(writes)),
+            Some(0) => disk.device.set_frozen(is_faulty),
+            writes if is_faulty => disk.device.limit(
+                self.bytes_per_second.or(disk.model.bytes_per_second),
+                writes.or(disk.model.writes_per_second),
+            ),
             _ => disk.apply_limits(),
         }
     }

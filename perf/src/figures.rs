@@ -12,7 +12,7 @@ use crate::Result;
 pub(crate) type Figures = BTreeMap<String, f64>;
 
 /// All figure names, in display order.
-pub(crate) const NAMES: [&str; 48] = [
+pub(crate) const NAMES: [&str; 51] = [
     "topics made ms",
     "start ms",
     "all partitions served ms",
@@ -29,6 +29,9 @@ pub(crate) const NAMES: [&str; 48] = [
     "ack p50 ms",
     "ack p99 ms",
     "healthy ack p99 ms",
+    CALM_P99,
+    BURST_P99,
+    WORST_MINUTE,
     "ack p99.9 ms",
     ACK_MAX,
     "end to end p50 ms",
@@ -72,6 +75,9 @@ pub(crate) const RETRIED: &str = "errors that a retry hid";
 pub(crate) const SECONDS: &str = "measured seconds";
 /// Suffix of a latency in the better half of its turn, by which a single turn can show an outlier.
 pub(crate) const BETTER_HALF: &str = ", better half";
+pub(crate) const CALM_P99: &str = "ack p99 ms between bursts";
+pub(crate) const BURST_P99: &str = "ack p99 ms in a burst";
+const WORST_MINUTE: &str = "ack p99 ms of the worst minute";
 pub(crate) const ACK_MAX: &str = "ack max ms";
 pub(crate) const PAGE_FAULTS: &str = "page faults per MiB";
 pub(crate) const DEVICE_WRITES: &str = "device writes MB/s";
@@ -122,6 +128,9 @@ pub(crate) fn of(part: &Part, resident_bytes_max: u64) -> Figures {
     figures.extend(part.ack.quantiles_ms.get("max").map(|ms| (ACK_MAX.to_owned(), *ms)));
     let (middle, end) = (part.seconds as i64 / 2, part.seconds as i64);
     figures.extend(better_half(&[0..middle, middle..end].map(|it| ack_tails(part, it))));
+    let minutes = (0..end / 60).map(|minute| ack_tails(part, 60 * minute..60 * (minute + 1)));
+    let worst = minutes.filter_map(|it| it.get("ack p99 ms").copied()).reduce(f64::max);
+    figures.extend(worst.map(|ms| (WORST_MINUTE.to_owned(), ms)));
     if let Some(transactions) = &part.transactions {
         figures.insert("transactions a second".to_owned(), transactions.per_second);
         figures.extend(latencies("commit", &transactions.commit));

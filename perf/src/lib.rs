@@ -2,6 +2,7 @@
 
 mod background;
 mod broker;
+mod bursts;
 mod chart;
 mod counters;
 mod disk;

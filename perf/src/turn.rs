@@ -9,6 +9,7 @@ use millstream::client::{Cluster, Patience};
 use millstream::load::report::Manifest;
 
 use crate::broker::Broker;
+use crate::bursts::{self, Bursts};
 use crate::disk::MemoryDisk;
 use crate::figures::{self, DISK_SHARE, Figures, PAGE_FAULTS, PRODUCED, SECONDS};
 use crate::file_system::{JournaledFileSystem, LoopMount, isolate_mounts};
@@ -150,7 +151,11 @@ struct Prepared {
 impl Prepared {
     fn begin(&self, load: &str, turn: &Turn) -> Result<Load> {
         let topics = if load.contains("--topic ") { "" } else { &self.topics };
-        let load = format!("{load}{topics}{}", self.load_options);
+        self.begin_exactly(&format!("{load}{topics}"), turn)
+    }
+
+    fn begin_exactly(&self, load: &str, turn: &Turn) -> Result<Load> {
+        let load = format!("{load}{}", self.load_options);
         Load::begin(&self.broker.address, &load, &self.cpus, turn.bench.as_deref())
     }
 }
@@ -162,6 +167,9 @@ fn prepare(peer: &Peer, workload: &Workload, site: &Site, turn: &Turn) -> Result
     let settings = [broker_settings, workload.settings.clone()].concat();
     let start = || peer.start(site, &settings);
     let mut broker = start()?;
+    if workload.disk.is_some_and(|it| it.from_start) {
+        site.limit(&broker)?;
+    }
     let address = broker.address.clone();
     let mut times = vec![("start ms", broker.await_answer(&connector)?)];
     broker.await_topics(&connector)?;
@@ -250,7 +258,17 @@ fn measure(
 ) -> Result<(Figures, Manifest)> {
     let Prepared { broker, resident_before, .. } = prepared;
     let (load, Turn { seconds, warm_up, .. }) = (&workload.load, turn);
-    let load = prepared.begin(&format!("{load} --duration {seconds} --warm-up {warm_up}"), turn)?;
+    let load = match workload.burst {
+        Some(factor) => {
+            let bursts = Bursts { factor, warm_up: *warm_up, seconds: *seconds };
+            let path = site.directory.join("bursts.yaml");
+            fs::write(&path, bursts.scenario(&format!("{load}{}", prepared.topics))?)?;
+            prepared.begin_exactly(&format!("--scenario {}", path.display()), turn)?
+        }
+        None => {
+            prepared.begin(&format!("{load} --duration {seconds} --warm-up {warm_up}"), turn)?
+        }
+    };
     let outcome = || counters::watch(broker, &site.disks, turn, || load.outcome());
     let ((seen, counted), memory) = memory::watch(broker, *seconds, workload.steady, outcome);
     let (mut figures, manifest) = match seen? {
@@ -258,6 +276,9 @@ fn measure(
         Seen::Bench(part, manifest) => {
             let mut figures = figures::of(&part, broker.resident_bytes_max()?);
             figures.extend(counted.iter().flat_map(|counted| counted.figures(&part)));
+            if workload.burst.is_some() {
+                figures.extend(bursts::figures_of(&part)?);
+            }
             if let Some((each, used)) = workload.each.zip(part.brokers) {
                 let more = used.resident_bytes.saturating_sub(*resident_before) as f64;
                 figures.insert("memory KiB each".to_owned(), more / 1024.0 / each as f64);

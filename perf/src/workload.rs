@@ -26,6 +26,10 @@ pub(crate) struct Workload {
     pub(crate) asks: String,
     /// The load that is measured.
     pub(crate) load: String,
+    /// The `--rate` of the load and of the bare writer.
+    rate: Option<String>,
+    /// If set, the rate rises twice by this factor.
+    pub(crate) burst: Option<f64>,
     /// The brokers to compare unless the command line names others.
     #[serde(default = "brokers")]
     pub(crate) peers: Vec<String>,
@@ -92,11 +96,23 @@ pub(crate) struct Topics {
 }
 
 impl Workload {
+    fn with_rate(mut self) -> Self {
+        if let Some(rate) = &self.rate {
+            let options = [&mut self.load].into_iter().chain(&mut self.bare_writer);
+            options.for_each(|it| *it += &format!(" --rate {rate}"));
+        }
+        if let (Some(factor), Some(options)) = (self.burst, &mut self.bare_writer) {
+            *options += &format!(" --burst {factor}");
+        }
+        self
+    }
+
     /// Whether the workload is only a load on a new broker, without preparation or background work.
     pub(crate) fn is_plain(&self) -> bool {
         let is_alone = self.beside.is_none() && self.before.is_empty() && self.restart.is_none();
         is_alone
             && self.disk.is_none()
+            && self.burst.is_none()
             && self.moves.is_none()
             && self.topics.is_empty()
             && self.settings.is_empty()
@@ -161,8 +177,9 @@ pub(crate) fn find(text: &str) -> Result<Vec<Workload>> {
 
 fn read(path: &Path) -> Result<Vec<Workload>> {
     let stem = path.file_stem().unwrap_or_default().to_string_lossy();
-    Ok(parse(&stem, &fs::read_to_string(path)?)
-        .map_err(|error| format!("{}: {error}", path.display()))?)
+    let all = parse(&stem, &fs::read_to_string(path)?)
+        .map_err(|error| format!("{}: {error}", path.display()))?;
+    Ok(all.into_iter().map(Workload::with_rate).collect())
 }
 
 /// A variant is a text that is added to the load, or a table that overrides keys.

@@ -23,6 +23,7 @@ use rustix::fs::{FallocateFlags, OFlags, fallocate, syncfs};
 use super::Trial;
 use super::disk::histogram;
 use crate::broker::end_with_this_process;
+use crate::bursts::{self, Bursts};
 use crate::figures::{ACK_MAX, Figures, PRODUCED, better_half, of_histogram};
 use crate::{Result, disk};
 
@@ -48,6 +49,9 @@ pub(crate) struct WriteOnceArgs {
     /// Bytes a second; latency counts from the time at which a batch is due [default: full speed]
     #[arg(long, value_parser = bytes)]
     rate: Option<usize>,
+    /// Raises the rate twice by this factor
+    #[arg(long, requires = "rate")]
+    burst: Option<f64>,
     /// The least time between the starts of two rounds
     #[arg(long, default_value_t = 0)]
     round_us: u64,
@@ -105,12 +109,15 @@ pub(crate) fn run(args: &WriteOnceArgs) -> Result<()> {
     let mut writer = RoundWriter::new(args)?;
     let (start, mut written) = (Instant::now(), 0);
     let interval = args.rate.map(|rate| VALUE_BYTES as f64 / rate as f64);
+    let (warm_up, seconds) = (args.warm_up, args.seconds);
+    let bursts = Bursts { factor: args.burst.unwrap_or(1.0), warm_up, seconds };
     let mut write_until = |seconds: f64| -> Result<_> {
         let mut took = histogram()?;
         while start.elapsed().as_secs_f64() < seconds {
             let begun = Instant::now();
             let due = |batch: u64| {
-                interval.map_or(begun, |it| start + Duration::from_secs_f64(it * batch as f64))
+                let seconds = interval.map(|it| bursts.due_seconds(it * batch as f64));
+                seconds.map_or(begun, |it| start + Duration::from_secs_f64(it))
             };
             let batches = (written..written + args.batches).take_while(|it| due(*it) <= begun);
             let end = written + batches.count() as u64;
@@ -130,12 +137,18 @@ pub(crate) fn run(args: &WriteOnceArgs) -> Result<()> {
     write_until(args.warm_up as f64)?;
     println!();
     let from = start.elapsed().as_secs_f64();
-    let first = write_until(from + args.seconds as f64 / 2.0)?;
-    let second = write_until(from + args.seconds as f64)?;
+    let quarter =
+        if args.burst.is_some() { bursts.phase_seconds() as f64 } else { seconds as f64 / 4.0 };
+    let [a, b, c, d] = [1.0, 2.0, 3.0, 4.0].map(|count| write_until(from + count * quarter));
+    let quarters = [a?, b?, c?, d?];
     let seconds = start.elapsed().as_secs_f64() - from;
+    let [first, second] = [0, 2].map(|at| quarters[at].clone() + &quarters[at + 1]);
     let took = first.clone() + &second;
     let mut figures = of_histogram("ack", &took);
     figures.extend(better_half(&[first, second].map(|half| of_histogram("ack", &half))));
+    if args.burst.is_some() {
+        figures.extend(bursts::figures(quarters.map(|it| it.value_at_quantile(0.99) as f64 / 1e6)));
+    }
     figures.insert(ACK_MAX.to_owned(), took.max() as f64 / 1e6);
     figures.insert(PRODUCED.to_owned(), (took.len() * VALUE_BYTES) as f64 / 1e6 / seconds);
     println!("{}", serde_json::to_string(&figures)?);
