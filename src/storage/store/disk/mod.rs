@@ -212,12 +212,14 @@ impl DiskBudget {
             planned.saturating_sub(copies * self.load + self.load / 8).max(least)
         };
         let maintenance = left(if is_heavy { 1 } else { 2 }) / self.maintaining.max(1);
+        // A load stays heavy through a pause, but what follows a burst need not gather.
+        let is_loaded = self.load > assumed.bytes_per_second / (HEAVY_LOAD_SHARE + 1);
         DiskPace {
             shortage,
             assumed: Some(assumed),
             used: self.used,
             load: self.load,
-            gap: if is_heavy { HEAVY_GAP } else { Duration::ZERO },
+            gap: if is_heavy && is_loaded { HEAVY_GAP } else { Duration::ZERO },
             wants_few_logs: shortage != DiskShortage::Nothing || now < self.packed_until,
             shares_syncs: false,
             operations_per_second: NonZeroU64::new(own.max(1)),
