@@ -211,7 +211,7 @@ impl Job {
                 JobResult::Prepared { connection, prepared, working_bytes_max }
             }
             Work::Letters(order) => JobResult::Letters(order.compose().map(Box::new)),
-            Work::Compare(ours, theirs) => JobResult::Compared(BatchComparison::of(&ours, &theirs)),
+            Work::Compare(ours, theirs) => JobResult::Compared(BatchComparison::of(&ours, theirs)),
             Work::Compact(step) => JobResult::Compacted(Box::new(step.run())),
         }
     }

@@ -19,13 +19,13 @@ use super::{await_text, create_mirror, run};
 
 /// Appends a batch of three records to partition 0. Creates the topic if it is missing.
 pub fn write(node: &Node, topic: &str, value: &[u8]) {
+    write_nullable(node, topic, Some(value));
+}
+
+/// The records have the key `k`.
+pub fn write_nullable(node: &Node, topic: &str, value: Option<&[u8]>) {
     let (mut builder, mut batch) = (BatchBuilder::new(BatchOptions::default()), Vec::new());
-    let record = NewRecord {
-        timestamp: Timestamp::new(1),
-        key: Some(b"k"),
-        value: Some(value),
-        headers: &[],
-    };
+    let record = NewRecord { timestamp: Timestamp::new(1), key: Some(b"k"), value, headers: &[] };
     (0..3).for_each(|_| builder.append(&record).unwrap());
     builder.finish(&mut batch).unwrap();
     let mut client = Client::connect(node.address);

@@ -7,7 +7,7 @@ use millstream_testing::node::Node;
 use millstream_testing::requests::delete_topics;
 use millstream_testing::waiting::eventually;
 
-use super::copying::{await_copy, content, trim, write};
+use super::copying::{await_copy, content, trim, write, write_nullable};
 use super::{await_text, create_mirror, run};
 
 #[test]
@@ -73,8 +73,8 @@ fn records_that_were_consumed_and_then_deleted_stop_nothing() {
 }
 
 #[test]
-fn a_late_copy_of_a_compacted_topic_stops_only_if_the_source_has_removed_copied_records() {
-    const TOPICS: [(&str, &str); 2] = [("untouched", "old"), ("replaced", "new")];
+fn a_late_copy_of_a_compacted_topic_stops_only_if_it_has_missed_a_tombstone() {
+    const TOPICS: [(&str, &str); 3] = [("untouched", "old"), ("replaced", "new"), ("deleted", "k")];
     let (source, target) = (Node::start_with(&["-slog.cleaner.backoff.ms=100"]), Node::start());
     let settings = "--config cleanup.policy=compact --config delete.retention.ms=1 \
                     --config segment.ms=1 --config min.cleanable.dirty.ratio=0";
@@ -85,6 +85,7 @@ fn a_late_copy_of_a_compacted_topic_stops_only_if_the_source_has_removed_copied_
     create_mirror(&source, &target, "");
     TOPICS.iter().for_each(|(topic, _)| await_copy(&source, &target, topic, 0));
     run(&target, "mirror pause m");
+    write_nullable(&source, "deleted", None);
     for (topic, _) in TOPICS {
         source.produce(&[topic, "--key", "new"], b"removed\n");
         let replace = || {
@@ -94,9 +95,16 @@ fn a_late_copy_of_a_compacted_topic_stops_only_if_the_source_has_removed_copied_
         eventually(replace, |values| !values.contains("removed"));
         source.produce(&[topic, "--key", "end"], b"last\n");
     }
+    let compact_again = || {
+        source.produce(&["deleted", "--key", "new"], b"later\n");
+        run(&source, "consume deleted --format key-value")
+    };
+    eventually(compact_again, |records| !records.contains('k'));
     run(&target, "configs set --all-brokers mirror.m.state=copying");
     await_text(&target, "consume untouched", "last");
-    await_text(&target, "configs describe --topic replaced", "0:compacted:1:");
+    await_text(&target, "consume replaced", "last");
+    run(&target, "mirror verify m --topics replaced");
+    await_text(&target, "configs describe --topic deleted", "0:compacted:1:");
 }
 
 #[test]

@@ -5,7 +5,7 @@ use core::ops::Range;
 use core::time::Duration;
 use std::collections::VecDeque;
 
-use super::batches::{intact_slice, lacks_records};
+use super::batches::{Likeness, intact_slice, lacks_records};
 use super::checking::UNCOMMITTED;
 use super::fetching::LaneName;
 use super::pace::BacklogPace;
@@ -38,6 +38,8 @@ pub(super) struct HeldRun {
     /// The offset to which an empty log moves first.
     pub(super) begins_at: Option<Offset>,
     pub(super) bytes: Range<usize>,
+    /// A batch by which a source without topic ids has to show that this is still the copied topic.
+    pub(super) earlier_batch: Option<BatchHeader>,
 }
 
 #[derive(Debug)]
@@ -111,6 +113,7 @@ enum SliceOutcome {
     Advanced,
     Blocked,
     Ended,
+    Failed(Setback),
 }
 
 fn setback_of(error: AppendError) -> Setback {
@@ -183,15 +186,14 @@ impl MirrorCopier {
         }
     }
 
-    fn drop_held(
+    pub(super) fn drop_held(
         &mut self,
         id: TopicPartition,
         setback: Setback,
         host: &mut dyn CopyHost,
-    ) -> SliceOutcome {
+    ) {
         self.copy(id).held.clear();
         self.retry(id, setback, host);
-        SliceOutcome::Ended
     }
 
     /// If it returns `false`, a tick follows when that may have changed.
@@ -223,6 +225,7 @@ impl MirrorCopier {
             let mut run = response.runs.pop_front().expect("it is not empty");
             match self.append_slice(response, &mut run, allowance, host) {
                 SliceOutcome::Ended => {}
+                SliceOutcome::Failed(setback) => self.drop_held(run.id, setback, host),
                 SliceOutcome::Advanced => {
                     response.blocked_since = None;
                     response.runs.push_front(run);
@@ -261,7 +264,7 @@ impl MirrorCopier {
                 return SliceOutcome::Blocked;
             }
             Some(log) if !log.is_busy && log.end == run.after => {}
-            _ => return self.drop_held(id, UNCOMMITTED, host),
+            _ => return SliceOutcome::Failed(UNCOMMITTED),
         }
         if let Some(offset) = run.begins_at.take() {
             host.begin_at(id, offset);
@@ -271,15 +274,15 @@ impl MirrorCopier {
         let batches = &response.buffer[run.bytes.clone()];
         let bytes_max = if allowance.rate.is_some() { PACED_SLICE_BYTES } else { TURN_BYTES };
         let Some(slice) = intact_slice(batches, bytes_max) else {
-            return self.drop_held(id, Setback::Suspected(StopCause::Damaged), host);
+            return SliceOutcome::Failed(Setback::Suspected(StopCause::Damaged));
         };
         let Some((bytes, last)) = self.copy(id).rereader.pass_gaps(run.after, batches, slice)
         else {
-            return self.drop_held(id, Setback::Suspected(StopCause::Compacted), host);
+            return SliceOutcome::Failed(Setback::Suspected(StopCause::Compacted));
         };
         let load_bytes = if allowance.rate.is_some() { bytes } else { response.bytes };
         if let Err(error) = host.append(id, &batches[..bytes], load_bytes) {
-            return self.drop_held(id, setback_of(error), host);
+            return SliceOutcome::Failed(setback_of(error));
         }
         let (end, copy) =
             (last.next_offset(), self.partitions.get_mut(&id).expect("it has appended"));
@@ -314,7 +317,15 @@ impl MirrorCopier {
         if log.end != header.base_offset {
             return self.retry(id, UNCOMMITTED, host);
         }
-        if lacks_records(&header) && self.partitions[&id].may_miss_tombstones(self.now) {
+        let (now, copy) = (self.now, self.copy(id));
+        if copy.rereader.is_proving() {
+            return self.conclude(id, Likeness::Same, host);
+        }
+        let is_allowed = match copy.rereader.has_proven_gaps() {
+            true => copy.rereader.pass_gaps(log.end, batch, (batch.len(), header)).is_some(),
+            false => !lacks_records(&header) || !copy.may_miss_tombstones(now),
+        };
+        if !is_allowed {
             return self.retry(id, Setback::Suspected(StopCause::Compacted), host);
         }
         if let Err(error) = host.append(id, batch, batch.len()) {

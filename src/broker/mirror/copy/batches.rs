@@ -2,6 +2,7 @@
 
 use core::ops::Range;
 
+use super::proof::{GapProof, ProofPhase};
 use crate::config::StopCause;
 use crate::record::{
     Batch, BatchBuilder, BatchHeader, BatchOptions, Batches, BatchesEnd, Record, is_producer_reset,
@@ -11,6 +12,8 @@ use crate::types::{Offset, Timestamp};
 
 /// Batches with more uncompressed bytes are not compared.
 const COMPARED_BYTES_MAX: usize = 16 << 20;
+/// A few batches of a compacted source can span much of the copy.
+const PROOF_READ_BYTES_MIN: usize = 1 << 20;
 
 pub(super) fn valid_offset(offset: i64) -> Option<Offset> {
     Some(Offset::new(offset)).filter(|it| (Offset::ZERO..COPIED_OFFSETS_BELOW).contains(it))
@@ -145,105 +148,112 @@ impl Likeness {
 #[derive(Debug)]
 pub struct SourceBatches {
     pub bytes: Vec<u8>,
-    /// The offsets to compare. `None` for the batch at the last copied offset.
-    pub offsets: Option<Range<Offset>>,
+    pub question: BatchQuestion,
+}
+
+#[derive(Debug)]
+pub enum BatchQuestion {
+    /// About the batch at the last copied offset.
+    LastBatch,
+    Range(Range<Offset>),
+    Proof(Box<GapProof>),
 }
 
 impl SourceBatches {
     /// The bytes to read of the copy. Its first batch is read whole.
     pub fn local_bytes_max(&self) -> usize {
-        if self.offsets.is_some() { self.bytes.len() } else { 1 }
+        match &self.question {
+            BatchQuestion::Range(_) => self.bytes.len(),
+            BatchQuestion::Proof(proof) if proof.phase == ProofPhase::Comparing => {
+                self.bytes.len().max(PROOF_READ_BYTES_MIN)
+            }
+            BatchQuestion::LastBatch | BatchQuestion::Proof(_) => 1,
+        }
     }
 }
 
-#[derive(Clone, Copy, Debug)]
-pub struct RangeComparison {
-    /// The offset up to which the batches of both sides reach.
-    pub end: Offset,
-    /// Set if the source has removed a record that a tombstone or a marker may refer to.
-    pub source_lacks_records: bool,
-}
-
-/// The result of comparing copied batches with [`SourceBatches`].
+/// The answer to each [`BatchQuestion`].
 #[derive(Clone, Debug)]
-pub struct BatchComparison {
-    pub likeness: Likeness,
-    /// If the source has merged the batch with later records: a batch of those. No fetch returns them
-    /// without the copied ones.
-    pub uncopied: Option<Vec<u8>>,
-    /// Set if the source's side has named offsets.
-    pub range: Option<RangeComparison>,
+pub enum BatchComparison {
+    LastBatch(Likeness),
+    /// The source has merged the last batch with later records. This is a batch of those, since no
+    /// fetch returns them without the copied ones.
+    Uncopied(Vec<u8>),
+    /// With the offset up to which the batches of both sides reach.
+    Range(Likeness, Offset),
+    /// Without a likeness if the copy's batches were of no use.
+    Proof(Option<Likeness>, Box<GapProof>),
 }
 
 impl BatchComparison {
     /// It decompresses and compresses, so it runs in a job.
-    pub fn of(ours: &[u8], SourceBatches { bytes: theirs, offsets }: &SourceBatches) -> Self {
-        if let Some(offsets) = offsets {
-            return Self::of_range(ours, theirs, offsets);
-        }
-        let likeness = Likeness::of_records(ours, theirs);
-        // Without an equal record, a merge looks like a log that was cut and written again.
-        let uncopied = (likeness == Likeness::Same).then(|| uncopied_part(ours, theirs)).flatten();
-        Self { likeness, uncopied, range: None }
-    }
-
-    fn of_range(ours: &[u8], theirs: &[u8], offsets: &Range<Offset>) -> Self {
-        let [ours, theirs] = [ours, theirs].map(|bytes| Vec::from_iter(Batches::new(bytes)));
-        let end_of = |side: &[Batch<'_>]| side.last().map(|batch| batch.header().next_offset());
-        let end = end_of(&ours).min(end_of(&theirs)).unwrap_or(offsets.start).min(offsets.end);
-        let (mut likeness, mut source_lacks_records) = (Likeness::Unknown, false);
-        for batch in ours.iter().take_while(|batch| batch.header().base_offset < end) {
-            let header = batch.header();
-            let first =
-                theirs.partition_point(|it| it.header().next_offset() <= header.base_offset);
-            let others = &theirs[first..];
-            let others = &others
-                [..others.partition_point(|it| it.header().base_offset < header.next_offset())];
-            let is_identical = others.first().is_some_and(|other| {
-                (other.header().base_offset, other.header().crc) == (header.base_offset, header.crc)
-            });
-            for other in others {
-                let found = match is_identical && header.record_count > 0 {
-                    true => Likeness::Same,
-                    false => Likeness::of_records(batch.bytes(), other.bytes()),
-                };
-                if likeness != Likeness::Different && found != Likeness::Unknown {
-                    likeness = found;
-                }
+    pub fn of(ours: &[u8], SourceBatches { bytes: theirs, question }: SourceBatches) -> Self {
+        match question {
+            BatchQuestion::LastBatch => match Likeness::of_records(ours, &theirs) {
+                Likeness::Same => uncopied_part(ours, &theirs)
+                    .map_or(Self::LastBatch(Likeness::Same), Self::Uncopied),
+                // Without an equal record, a merge looks like a log that was cut and written again.
+                likeness => Self::LastBatch(likeness),
+            },
+            BatchQuestion::Range(offsets) => {
+                let paired = PairedBatches::new(ours, &theirs, offsets);
+                Self::Range(paired.likeness(), paired.offsets.end)
             }
-            source_lacks_records = source_lacks_records
-                || !is_identical && has_removed_records(batch, others, &(offsets.start..end));
-        }
-        Self {
-            likeness,
-            uncopied: None,
-            range: Some(RangeComparison { end, source_lacks_records }),
+            BatchQuestion::Proof(mut proof) => Self::Proof(proof.read(ours, &theirs), proof),
         }
     }
 }
 
-/// Whether `theirs` lack a value or a part of a transaction that `ours` has within `offsets`.
-fn has_removed_records(ours: &Batch<'_>, theirs: &[Batch<'_>], offsets: &Range<Offset>) -> bool {
-    let header = ours.header();
-    let is_transactional = header.attributes.is_transactional();
-    if header.attributes.is_control() {
-        return false;
+/// The batches of both sides in a range of offsets.
+pub(super) struct PairedBatches<'a> {
+    ours: Vec<Batch<'a>>,
+    theirs: Vec<Batch<'a>>,
+    /// It ends where the batches of either side do.
+    pub(super) offsets: Range<Offset>,
+}
+
+impl<'a> PairedBatches<'a> {
+    pub(super) fn new(ours: &'a [u8], theirs: &'a [u8], offsets: Range<Offset>) -> Self {
+        let [ours, theirs] = [ours, theirs].map(|bytes| Vec::from_iter(Batches::new(bytes)));
+        let end_of = |side: &[Batch<'_>]| side.last().map(|batch| batch.header().next_offset());
+        let end = end_of(&ours).min(end_of(&theirs)).unwrap_or(offsets.start).min(offsets.end);
+        Self { ours, theirs, offsets: offsets.start..end }
     }
-    let (mut section, mut kept) = (Vec::new(), Vec::new());
-    for batch in theirs {
-        kept.extend(records_of(batch.bytes(), &mut section).map(|record| record.offset));
+
+    /// Each batch of the copy, with the source's batches that overlap it.
+    pub(super) fn pairs(&self) -> impl Iterator<Item = (&Batch<'a>, &[Batch<'a>])> {
+        let ours = self.ours.iter().take_while(|it| it.header().base_offset < self.offsets.end);
+        ours.map(|batch| {
+            let (base, next) = (batch.header().base_offset, batch.header().next_offset());
+            let first = self.theirs.partition_point(|it| it.header().next_offset() <= base);
+            let others = &self.theirs[first..];
+            (batch, &others[..others.partition_point(|it| it.header().base_offset < next)])
+        })
     }
-    let mut count = 0;
-    for record in records_of(ours.bytes(), &mut section) {
-        let is_needed =
-            offsets.contains(&record.offset) && (is_transactional || record.value.is_some());
-        if is_needed && kept.binary_search(&record.offset).is_err() {
-            return true;
+
+    pub(super) fn likeness(&self) -> Likeness {
+        let mut likeness = Likeness::Unknown;
+        for (batch, others) in self.pairs() {
+            if is_identical(batch, others) && batch.header().record_count > 0 {
+                likeness = Likeness::Same;
+                continue;
+            }
+            for other in others {
+                match Likeness::of_records(batch.bytes(), other.bytes()) {
+                    Likeness::Different => return Likeness::Different,
+                    Likeness::Same => likeness = Likeness::Same,
+                    Likeness::Unknown => {}
+                }
+            }
         }
-        count += 1;
+        likeness
     }
-    // A batch that cannot be read proves nothing, and an empty one still opens its transaction.
-    count != header.record_count || is_transactional && theirs.is_empty()
+}
+
+/// Whether the first of `theirs` is our batch.
+pub(super) fn is_identical(ours: &Batch<'_>, theirs: &[Batch<'_>]) -> bool {
+    let identity = |batch: &Batch<'_>| (batch.header().base_offset, batch.header().crc);
+    theirs.first().map(identity) == Some(identity(ours))
 }
 
 fn uncopied_part(ours: &[u8], theirs: &[u8]) -> Option<Vec<u8>> {
@@ -271,7 +281,10 @@ fn uncopied_part(ours: &[u8], theirs: &[u8]) -> Option<Vec<u8>> {
     builder.finish(&mut bytes).ok().map(|_| bytes)
 }
 
-fn records_of<'a>(batch: &'a [u8], section: &'a mut Vec<u8>) -> impl Iterator<Item = Record<'a>> {
+pub(super) fn records_of<'a>(
+    batch: &'a [u8],
+    section: &'a mut Vec<u8>,
+) -> impl Iterator<Item = Record<'a>> {
     let batch = Batch::first(batch).ok().filter(Batch::checksum_holds);
     let records = batch.and_then(|it| it.records(COMPARED_BYTES_MAX, section).ok());
     records.into_iter().flatten().map_while(Result::ok)

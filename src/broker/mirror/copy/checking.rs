@@ -2,12 +2,12 @@
 
 use core::time::Duration;
 
-use super::batches::{SourceBatches, fault_of, marks_new_beginning, valid_offset};
+use super::batches::{BatchQuestion, SourceBatches, fault_of, marks_new_beginning, valid_offset};
 use super::fetching::WAIT;
 use super::lane::{SourceBroker, WINDOW_BYTES_MAX, WINDOW_BYTES_MIN};
 use super::partition::{CheckStep, CopyStage, PartitionCopy, Setback, SourceBounds};
 use super::requests::{self, EARLIEST, LATEST, SourceFetchShape};
-use super::rereading::RereadStep;
+use super::rereading::{RereadStep, UNREADABLE};
 use super::{
     BatchComparison, CallKind, CopierCall, CopyHost, CopyShare, CopyTask, Inspection, Likeness,
     LocalLog, MirrorCopier, SourceResult,
@@ -26,8 +26,9 @@ const PARTITIONS_MAX: usize = 2048;
 const MEMORY_SHARE: usize = 8;
 /// Watching lists each partition, so its interval grows with their number.
 const WATCH_PAUSE_PER_PARTITION: Duration = Duration::from_millis(2);
-const STEPS: [CheckStep; 4] =
-    [CheckStep::Start, CheckStep::End, CheckStep::LastBatch, CheckStep::Reread];
+const STEPS: [CheckStep; 5] =
+    [CheckStep::Start, CheckStep::End, CheckStep::LastBatch, CheckStep::Reread, CheckStep::Prove];
+const REREADS: [CheckStep; 2] = [CheckStep::Reread, CheckStep::Prove];
 
 pub(super) const UNCOMMITTED: Setback =
     Setback::Local("it waits for this node's disk or for followers");
@@ -46,50 +47,69 @@ impl MirrorCopier {
         // Reading again can take the whole log, so it obeys the rate.
         let rate = self.terms.bytes_per_second;
         let paid_at = rate.map(|rate| self.debt.paid_at(rate, Duration::ZERO)).unwrap_or_default();
-        let rereads = |broker: &SourceBroker| !broker.checks[CheckStep::Reread as usize].is_empty();
+        let rereads = |broker: &SourceBroker| {
+            REREADS.iter().any(|step| !broker.checks[*step as usize].is_empty())
+        };
         let is_paid = self.brokers.values().any(rereads) && !self.waits_until(paid_at);
         let is_free = |step| match step {
             CheckStep::Start | CheckStep::End => true,
             CheckStep::LastBatch => self.comparisons.is_empty(),
-            CheckStep::Reread => self.comparisons.is_empty() && is_paid,
+            CheckStep::Reread | CheckStep::Prove => self.comparisons.is_empty() && is_paid,
         };
         let due =
             self.brokers.iter().filter(|(_, it)| !it.is_checking).filter_map(|(node, broker)| {
                 let mut steps =
                     (1..=STEPS.len()).map(|it| STEPS[(broker.last_step + it) % STEPS.len()]);
-                let step =
-                    steps.find(|it| !broker.checks[*it as usize].is_empty() && is_free(*it))?;
+                let step = steps.find(|it| self.is_due(broker, *it) && is_free(*it))?;
                 Some((*node, step, broker.throttled_until))
             });
         for (node, step, not_before) in Vec::from_iter(due) {
-            if !self.waits_until(not_before) {
-                let bytes_max = share.memory_bytes / MEMORY_SHARE / self.brokers.len();
-                self.send_check(node, step, bytes_max.clamp(1, WINDOW_BYTES_MAX / 4), host);
+            // A partition of an earlier broker may have taken the turn to prove.
+            if self.is_due(&self.brokers[&node], step) && !self.waits_until(not_before) {
+                self.send_check(node, step, share, host);
             }
         }
+    }
+
+    fn is_due(&self, broker: &SourceBroker, step: CheckStep) -> bool {
+        let waiting = &broker.checks[step as usize];
+        !waiting.is_empty()
+            && (step != CheckStep::Prove || self.prover().is_none_or(|id| waiting.contains(&id)))
+    }
+
+    /// The one partition of the next fetch that reads again.
+    fn next_to_reread(&mut self, node: NodeId, step: CheckStep) -> TopicPartition {
+        let prover = self.prover().filter(|_| step == CheckStep::Prove);
+        let broker = self.broker(node);
+        let waiting = &broker.checks[step as usize];
+        let next = || waiting.iter().find(|id| Some(**id) > broker.last_reread).or(waiting.first());
+        let id = prover.or_else(|| next().copied()).expect("the step is due");
+        broker.last_reread = Some(id);
+        id
     }
 
     fn send_check(
         &mut self,
         node: NodeId,
         step: CheckStep,
-        bytes_max: usize,
+        share: &CopyShare,
         host: &mut dyn CopyHost,
     ) {
+        let bytes_max = share.memory_bytes / MEMORY_SHARE / self.brokers.len();
+        let bytes_max = bytes_max.clamp(1, WINDOW_BYTES_MAX / 4);
         let (mut asked, mut bytes) = (Vec::new(), 0);
-        let limits = |copy: &PartitionCopy| match step {
-            CheckStep::Reread => copy.rereader.fetch_limits(bytes_max),
-            _ => probe_limits(copy),
+        let limits = |copy: &PartitionCopy| match REREADS.contains(&step) {
+            true => copy.rereader.fetch_limits(bytes_max),
+            false => probe_limits(copy),
         };
-        let broker = self.brokers.get_mut(&node).expect("its check is due");
-        let waiting = &broker.checks[step as usize];
-        if step == CheckStep::Reread {
-            let next = waiting.iter().find(|id| Some(**id) > broker.last_reread);
-            let id = *next.or(waiting.first()).expect("the step is due");
+        if REREADS.contains(&step) {
+            let id = self.next_to_reread(node, step);
+            if step == CheckStep::Prove && !self.take_proof_turn(id, share, host) {
+                return;
+            }
             (asked, bytes) = (vec![id], limits(&self.partitions[&id]).1);
-            broker.last_reread = Some(id);
         } else {
-            for id in waiting.iter().take(PARTITIONS_MAX) {
+            for id in self.brokers[&node].checks[step as usize].iter().take(PARTITIONS_MAX) {
                 asked.push(*id);
                 bytes += limits(&self.partitions[id]).1;
                 if step == CheckStep::LastBatch && bytes >= bytes_max {
@@ -101,14 +121,14 @@ impl MirrorCopier {
         let call = match step {
             CheckStep::Start => requests::list_offsets(&copies, EARLIEST),
             CheckStep::End => requests::list_offsets(&copies, LATEST),
-            CheckStep::LastBatch | CheckStep::Reread => {
+            CheckStep::LastBatch | CheckStep::Reread | CheckStep::Prove => {
                 let shape = SourceFetchShape {
                     versions: requests::fetch_versions(self.lacks_ids),
                     wait: WAIT,
                     bytes_max: bytes,
                     session: None,
                 };
-                requests::fetch(&copies, shape, &limits)
+                requests::fetch(&copies, shape, &|(_, copy)| limits(copy))
             }
         };
         let is_sent = self.send(CallKind::Check(node), (call, asked), (bytes, Vec::new()), host);
@@ -126,7 +146,7 @@ impl MirrorCopier {
         self.broker(node).is_checking = false;
         let setback = match (&result, STEPS[self.broker(node).last_step]) {
             (Err(_), _) => Some(Setback::Unreachable),
-            (Ok(frame), CheckStep::LastBatch | CheckStep::Reread) => {
+            (Ok(frame), CheckStep::LastBatch | CheckStep::Reread | CheckStep::Prove) => {
                 self.probes_answered(call, node, frame.response(), host).err()
             }
             (Ok(frame), _) => self.offsets_listed(call, node, frame.response(), host).err(),
@@ -225,17 +245,29 @@ impl MirrorCopier {
             return;
         }
         match result {
-            Inspection::Unreadable => {
-                self.retry(id, Setback::Local("its batches here cannot be read"), host)
-            }
-            Inspection::Compared(BatchComparison { likeness, range: Some(range), .. }) => {
-                let step = self.copy(id).rereader.compared(likeness, range);
+            Inspection::Unreadable(Some(SourceBatches {
+                question: BatchQuestion::Proof(proof),
+                ..
+            })) => {
+                let step = self.copy(id).rereader.proof_returned(proof, None);
                 self.reread(id, step, host);
             }
-            Inspection::Compared(BatchComparison { uncopied: Some(batch), .. }) => {
+            Inspection::Unreadable(_) => self.retry(id, UNREADABLE, host),
+            Inspection::Compared(BatchComparison::Proof(likeness, proof)) => {
+                let step = self.copy(id).rereader.proof_returned(proof, likeness);
+                if matches!(step, RereadStep::Fetch(_)) {
+                    self.proof_turn = Some((id, now.instant));
+                }
+                self.reread(id, step, host);
+            }
+            Inspection::Compared(BatchComparison::Range(likeness, end)) => {
+                let step = self.copy(id).rereader.searched(likeness, end);
+                self.reread(id, step, host);
+            }
+            Inspection::Compared(BatchComparison::Uncopied(batch)) => {
                 self.append_uncopied(id, &batch, host)
             }
-            Inspection::Compared(BatchComparison { likeness, .. }) => {
+            Inspection::Compared(BatchComparison::LastBatch(likeness)) => {
                 self.conclude(id, likeness, host)
             }
             Inspection::Header(header) => {
@@ -247,7 +279,7 @@ impl MirrorCopier {
 
     fn compare_ranges(&mut self, id: TopicPartition, host: &mut dyn CopyHost) {
         let Some(log) = self.settled_log(id, host) else { return };
-        let (skips_gaps, copy) = (self.terms.skips_gaps, self.copy(id));
+        let (now, skips_gaps, copy) = (self.now, self.terms.skips_gaps, self.copy(id));
         if log.start < log.end && copy.last_batch.is_none_or(|it| it.next_offset() != log.end) {
             return self.retry(id, UNCOMMITTED, host);
         }
@@ -256,10 +288,11 @@ impl MirrorCopier {
         let source = copy.source.expect("the offsets were listed");
         (copy.end, copy.position, copy.is_blank) =
             (log.end, log.end.max(source.start), log.start >= log.end || has_begun);
-        if copy.is_blank || skips_gaps || copy.topic.tombstones_last.is_none() {
+        copy.source_batch = None;
+        if skips_gaps || !copy.may_miss_tombstones(now) {
             copy.rereader.forget_proof();
         }
-        copy.rereader.begin_check(copy.leader.0, &log, source.start..source.end);
+        copy.rereader.begin_check(copy.leader.0, &log, source.start);
         if source.end < log.end {
             return self.retry(id, Setback::Suspected(StopCause::Truncated), host);
         }
@@ -321,7 +354,7 @@ impl MirrorCopier {
                     Some(_) if data.error_code != 0 => {
                         self.retry(id, Setback::Refused(data.error_code), host)
                     }
-                    Some(copy) if copy.stage == CopyStage::Checking(CheckStep::Reread) => {
+                    Some(copy) if copy.stage != CopyStage::Checking(CheckStep::LastBatch) => {
                         self.reread_answered(id, &data, host)
                     }
                     Some(_) => self.probe_answered(id, &data, call.asked[0] == id, host),
@@ -360,13 +393,15 @@ impl MirrorCopier {
         if !theirs.checksum_holds() {
             return self.retry(id, Setback::Suspected(StopCause::Damaged), host);
         }
+        copy.source_batch = Some(*theirs.header());
         if let Some(start) = valid_offset(data.log_start_offset) {
             copy.starts.listed = copy.starts.listed.min(start);
         }
         if let Some(likeness) = Likeness::of_headers(&ours, theirs.header()) {
             return self.conclude(id, likeness, host);
         }
-        let theirs = SourceBatches { bytes: theirs.bytes().to_vec(), offsets: None };
+        let theirs =
+            SourceBatches { bytes: theirs.bytes().to_vec(), question: BatchQuestion::LastBatch };
         let token = host.inspect(id, end.plus(-1), Some(theirs));
         self.reread(id, RereadStep::Compare(token), host);
     }
@@ -382,13 +417,14 @@ impl MirrorCopier {
         let copy = self.copy(id);
         let may_be_empty =
             copy.topic.tombstones_last.is_some() && data.high_watermark >= copy.end.get();
-        let step = copy.rereader.fetched(id, (records, may_be_empty), host);
+        let high_watermark = valid_offset(data.high_watermark).unwrap_or(copy.end);
+        let step = copy.rereader.fetched(id, (records, may_be_empty), high_watermark, host);
         self.reread(id, step, host);
     }
 
     fn reread(&mut self, id: TopicPartition, step: RereadStep, host: &mut dyn CopyHost) {
         match step {
-            RereadStep::Fetch => self.enter(id, CopyStage::Checking(CheckStep::Reread)),
+            RereadStep::Fetch(step) => self.enter(id, CopyStage::Checking(step)),
             RereadStep::Compare(token) => {
                 self.enter(id, CopyStage::Comparing);
                 self.copy(id).awaited = token;
@@ -402,13 +438,18 @@ impl MirrorCopier {
         }
     }
 
-    fn conclude(&mut self, id: TopicPartition, likeness: Likeness, host: &mut dyn CopyHost) {
+    pub(super) fn conclude(
+        &mut self,
+        id: TopicPartition,
+        likeness: Likeness,
+        host: &mut dyn CopyHost,
+    ) {
         let (now, copy) = (self.now.instant, self.copy(id));
         if likeness == Likeness::Unknown
             && !planted(Bug::MirrorSkipsChecks)
             && copy.rereader.begin_search()
         {
-            return self.reread(id, RereadStep::Fetch, host);
+            return self.reread(id, RereadStep::Fetch(CheckStep::Reread), host);
         }
         let starts = &mut copy.starts;
         // The topic may have been recreated between Metadata and ListOffsets. Without a matching
@@ -423,8 +464,8 @@ impl MirrorCopier {
         starts.is_proven = likeness == Likeness::Same || copy.has_same_id;
         (starts.check_at, copy.checked_at) = (None, now);
         copy.observe(copy.source);
-        if copy.rereader.end_check() {
-            return self.reread(id, RereadStep::Fetch, host);
+        if let Some(step) = copy.rereader.end_check() {
+            return self.reread(id, step, host);
         }
         let class = copy.fitting_class(now);
         self.enter(id, CopyStage::Fetching(class));

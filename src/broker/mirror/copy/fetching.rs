@@ -71,8 +71,12 @@ impl MirrorCopier {
     pub(super) fn send_fetches(&mut self, share: &CopyShare, host: &mut dyn CopyHost) {
         let now = self.now.instant;
         let hungry = self.lanes().filter(|((_, class), lane)| is_hungry(now, *class, lane)).count();
-        let is_unused =
-            |it: &FetchLane| it.members.is_empty() && it.peer.is_none() && it.spare.is_empty();
+        let is_unused = |it: &FetchLane| {
+            it.members.is_empty()
+                && it.peer.is_none()
+                && it.spare.is_empty()
+                && it.unconfirmed.is_none()
+        };
         let free = self.lanes().filter(|(_, it)| !it.is_calling && !is_unused(it)).map(|it| it.0);
         for name in Vec::from_iter(free) {
             let (brokers, lane) = (self.brokers.len(), self.lane(name));
@@ -81,7 +85,9 @@ impl MirrorCopier {
                 false => QUIET_SHARE * brokers,
             };
             let room = (share.memory_bytes / parts).max(FETCH_BYTES_MIN);
-            if lane.members.is_empty() {
+            if lane.unconfirmed.is_some() {
+                self.send_confirmation(name, host);
+            } else if lane.members.is_empty() {
                 (lane.peer, lane.spare) = (None, Vec::new());
             } else if lane.held.0 <= 1 && lane.held.1 <= room && !self.must_wait(name) {
                 let sharers = FETCHES_PER_SECOND_OF_RATE * share.shards * hungry.max(1) as u64;
@@ -124,7 +130,8 @@ impl MirrorCopier {
             FetchClass::CatchUp => (None, bytes_max),
         };
         let shape = SourceFetchShape { versions, wait, bytes_max, session };
-        let call = requests::fetch(&self.copies(&asked), shape, &|it| (it.position, each_max));
+        let call =
+            requests::fetch(&self.copies(&asked), shape, &|(_, copy)| (copy.position, each_max));
         if class == FetchClass::Live {
             self.broker(node).session.forgotten.clear();
         }
@@ -253,14 +260,8 @@ impl MirrorCopier {
         }
         lane.held = (lane.held.0 + 1, lane.held.1 + bytes);
         let (token, buffer) = (call.token, frame.buffer);
-        self.appends.hold(HeldFetch {
-            token,
-            lane: name,
-            buffer,
-            bytes,
-            runs,
-            blocked_since: None,
-        });
+        let response = HeldFetch { token, lane: name, buffer, bytes, runs, blocked_since: None };
+        self.hold_or_confirm(response, frame.version);
     }
 
     /// Returns the batches to append, and the bytes of records in the response.
@@ -329,6 +330,9 @@ impl MirrorCopier {
         };
         copy.observe(copy.bounds(broker.session.confirmed_at));
         let records = data.records.map_or(&[][..], |it| it.bytes());
+        // A new topic begins at offset 0, so a log start that has not fallen back shows the old one.
+        let has_kept_start =
+            copy.source.is_some_and(|it| data.log_start_offset >= it.start.get().max(1));
         let (fit, next) = take_offsets(copy, (self.now, call.at), data, is_first)?;
         if class == FetchClass::CatchUp || !fit.is_empty() {
             copy.awaited = 0;
@@ -348,18 +352,19 @@ impl MirrorCopier {
         if class == FetchClass::Live {
             broker.session.changed.insert(id);
         }
-        let mut begins_at = None;
+        let (first, mut begins_at) = (BatchHeader::decode(&records[fit.start..]).ok(), None);
+        let earlier_batch =
+            core::mem::replace(&mut copy.source_batch, first).filter(|_| !has_kept_start);
         if core::mem::take(&mut copy.is_blank) {
             // The skipped offsets may have ended the transactions of a log that has had records.
-            let first = BatchHeader::decode(&records[fit.start..]).ok();
             begins_at = first
                 .map(|it| it.base_offset.min(copy.position))
                 .filter(|it| copy.end > Offset::ZERO && *it > copy.end);
             copy.blank_at = Some(call.at);
         }
         let place = records.as_ptr().addr() - frame.buffer.as_ptr().addr();
-        let run =
-            HeldRun { id, after: copy.end, begins_at, bytes: place + fit.start..place + fit.end };
+        let bytes = place + fit.start..place + fit.end;
+        let run = HeldRun { id, after: copy.end, begins_at, bytes, earlier_batch };
         (copy.end, copy.position) = (next, next);
         copy.held.push(call.token);
         Ok(Some(run))

@@ -96,11 +96,12 @@ pub enum FetchClass {
 pub type SourceResult = Result<ReceivedFrame, CallFailure>;
 
 /// The result of [`CopyHost::inspect`].
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub enum Inspection {
     Header(BatchHeader),
     Compared(BatchComparison),
-    Unreadable,
+    /// Returns the batches of the source, if the inspection had any.
+    Unreadable(Option<SourceBatches>),
 }
 
 /// No method calls the copier. Tokens are unique, and never 0.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::CopiedTopic;
+use super::confirming::UnconfirmedFetch;
 use crate::types::{ConnectionId, Instant, PartitionIndex, TopicPartition, Uuid};
 
 pub(super) const WINDOW_BYTES_MIN: usize = 256 << 10;
@@ -28,6 +29,8 @@ pub(super) struct FetchLane {
     pub(super) hungry_until: Instant,
     /// The number of held responses, and their bytes of records.
     pub(super) held: (usize, usize),
+    /// The newest of them, while the lane asks about it instead of fetching.
+    pub(super) unconfirmed: Option<UnconfirmedFetch>,
     pub(super) spare: Vec<u8>,
 }
 
@@ -90,7 +93,7 @@ impl SourceSession {
 #[derive(Debug, Default)]
 pub(super) struct SourceBroker {
     /// The partitions in each `CheckStep`.
-    pub(super) checks: [BTreeSet<TopicPartition>; 4],
+    pub(super) checks: [BTreeSet<TopicPartition>; 5],
     pub(super) is_checking: bool,
     /// The steps take turns.
     pub(super) last_step: usize,

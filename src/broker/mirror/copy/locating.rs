@@ -21,6 +21,10 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// Earlier versions may have stale leader epochs during a reassignment (KAFKA-9212).
 const EPOCHS_FROM: i16 = 9;
 
+pub(super) fn pause_after(response_bytes: usize) -> Duration {
+    (PAUSE + PAUSE_PER_KIB * (response_bytes >> 10) as u32).min(PAUSE_MAX)
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Locator {
     pub(super) waiting: BTreeSet<TopicPartition>,
@@ -72,8 +76,7 @@ impl MirrorCopier {
             Ok(frame) => frame.response(),
             Err(failure) => return self.metadata_failed(address, *failure, host),
         };
-        let pause = (PAUSE + PAUSE_PER_KIB * (response.body.len() >> 10) as u32).min(PAUSE_MAX);
-        self.locator.not_before = self.now.instant.after(pause);
+        self.locator.not_before = self.now.instant.after(pause_after(response.body.len()));
         let Ok(metadata) = response.decode::<MetadataResponse<'_>>() else {
             return self.retry_unanswered(call, Setback::Malformed, host);
         };

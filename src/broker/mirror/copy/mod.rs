@@ -9,21 +9,24 @@
 mod appending;
 mod batches;
 mod checking;
+mod confirming;
 mod consumption;
 mod fetching;
-mod gaps;
 mod host;
 mod lag;
 mod lane;
 mod locating;
 mod pace;
 mod partition;
+mod proof;
 mod rehearsal;
+mod removed;
 mod reporting;
 mod requests;
 mod rereading;
 #[cfg(test)]
 mod tests;
+mod tombstones;
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,7 +34,7 @@ use std::sync::Arc;
 
 use self::appending::AppendQueue;
 use self::batches::Likeness;
-pub use self::batches::{BatchComparison, SourceBatches, lacks_records};
+pub use self::batches::{BatchComparison, BatchQuestion, SourceBatches, lacks_records};
 use self::consumption::ConsumptionSurvey;
 pub use self::host::{
     CallKind, CopiedTopic, CopyHost, CopyTask, CopyTerms, FetchClass, Inspection, LocalLog,
@@ -41,6 +44,7 @@ use self::lane::SourceBroker;
 use self::locating::Locator;
 pub use self::pace::{ByteDebt, CopyShare};
 use self::partition::{CopyStage, Doubt, PartitionCopy, Setback, StartEvidence};
+pub use self::proof::GapProof;
 pub use self::rehearsal::{rehearsal_seeds, rehearse};
 use self::requests::AskedCopy;
 use self::rereading::Rereader;
@@ -92,6 +96,8 @@ pub struct MirrorCopier {
     calls: BTreeMap<u64, CopierCall>,
     /// The tokens of comparisons, each of which holds a batch of the source.
     comparisons: BTreeSet<u64>,
+    /// The partition that has the turn to prove, and when its proof last made progress.
+    proof_turn: Option<(TopicPartition, Instant)>,
     appends: AppendQueue,
     /// The broker's debt as of the last exchange, plus an estimate for the time since.
     debt: ByteDebt,
@@ -117,6 +123,7 @@ impl MirrorCopier {
             brokers: BTreeMap::new(),
             calls: BTreeMap::new(),
             comparisons: BTreeSet::new(),
+            proof_turn: None,
             appends: AppendQueue::default(),
             debt: ByteDebt::new(now.instant),
             uncharged_bytes: 0,
@@ -254,6 +261,9 @@ impl MirrorCopier {
             CallKind::Locate(address) => self.metadata_answered(&call, address, result, host),
             CallKind::Check(node) => self.check_answered(&call, node, result, host),
             CallKind::Survey(node) => self.survey_answered(node, result, host),
+            CallKind::Fetch(node, class) if self.lane((node, class)).unconfirmed.is_some() => {
+                self.confirmation_answered((node, class), result, host)
+            }
             CallKind::Fetch(node, class) => self.fetch_answered(&call, (node, class), result, host),
         }
     }
@@ -405,7 +415,8 @@ impl MirrorCopier {
                         self.skip_gap(id, host)
                     }
                     StopCause::Overtaken => self.enter(id, CopyStage::Surveying),
-                    StopCause::Compacted if copy.rereader.want_proof(copy.leader.0, copy.end) => {
+                    StopCause::Compacted => {
+                        copy.rereader.want_proof(copy.leader.0);
                         host.warn(format!(
                             "topic {} lags for longer than delete.retention.ms, so the source's log is read again to see whether a tombstone is lost",
                             copy.topic.name

@@ -25,8 +25,10 @@ pub(super) enum CheckStep {
     Start,
     End,
     LastBatch,
-    /// A fetch of the partition's [`Rereader`].
+    /// A fetch for the search of the partition's [`Rereader`].
     Reread,
+    /// A fetch for its proof.
+    Prove,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -151,6 +153,8 @@ pub(super) struct PartitionCopy {
     pub(super) blank_at: Option<Instant>,
     /// The newest batch that this leader has read or appended.
     pub(super) last_batch: Option<BatchHeader>,
+    /// A batch that the source had at the last check or in a later fetch.
+    pub(super) source_batch: Option<BatchHeader>,
     /// Set if the source's last batch has not fitted into the size of ours.
     pub(super) needs_wide_probe: bool,
     /// The tokens of the held responses with batches for this log, oldest first.
@@ -193,6 +197,7 @@ impl PartitionCopy {
             is_blank: false,
             blank_at: None,
             last_batch: None,
+            source_batch: None,
             needs_wide_probe: false,
             held: Vec::new(),
             served: 0,

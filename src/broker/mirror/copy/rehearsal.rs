@@ -53,14 +53,20 @@ impl ModelLog {
         self.batches.last().map_or(self.start, |it| it.0.next_offset())
     }
 
-    /// Appends a batch that spans three offsets. With fewer values it looks compacted.
+    /// Appends a batch that spans three offsets. With fewer values it looks compacted. Each offset
+    /// has its own key.
     pub(super) fn write(&mut self, values: &[&[u8]]) {
         let (base_offset, mut bytes) = (self.end(), Vec::new());
         let mut builder =
             BatchBuilder::new(BatchOptions { base_offset, ..BatchOptions::default() });
-        for value in values {
-            let record =
-                NewRecord { timestamp: BEGINNING, key: None, value: Some(value), headers: &[] };
+        for (offset, value) in (base_offset.get() as u32..).zip(values) {
+            let key = offset.to_be_bytes();
+            let record = NewRecord {
+                timestamp: BEGINNING,
+                key: Some(&key),
+                value: Some(value),
+                headers: &[],
+            };
             builder.append(&record).expect("a small record");
         }
         builder.extend_to(base_offset.plus(2)).expect("at most three records");
@@ -267,6 +273,8 @@ pub(super) struct ModelHost {
     /// The end of a follower that has stalled.
     pub(super) replicated: Option<Offset>,
     pub(super) has_unskipped_ids: bool,
+    pub(super) open_transactions: usize,
+    pub(super) warnings: usize,
     pub(super) changes: Vec<MirrorChange>,
     now: Instant,
     last_token: u64,
@@ -282,7 +290,15 @@ impl CopyHost for ModelHost {
     fn log(&self, id: TopicPartition) -> Option<LocalLog> {
         let (start, end) = (self.logs[index_of(id)].start, self.logs[index_of(id)].end());
         let high_watermark = self.replicated.unwrap_or(end).min(end);
-        Some(LocalLog { start, end, high_watermark, durable_end: end, ..LocalLog::default() })
+        let open_transactions = self.open_transactions;
+        Some(LocalLog {
+            start,
+            end,
+            high_watermark,
+            durable_end: end,
+            open_transactions,
+            ..LocalLog::default()
+        })
     }
 
     fn append(&mut self, id: TopicPartition, batches: &[u8], _: usize) -> Result<(), AppendError> {
@@ -333,7 +349,7 @@ impl CopyHost for ModelHost {
         let bytes_max = theirs.as_ref().map_or(0, SourceBatches::local_bytes_max);
         let ours = self.logs[index_of(id)].read(offset, bytes_max, true);
         let result = match theirs {
-            Some(theirs) => Inspection::Compared(BatchComparison::of(&ours, &theirs)),
+            Some(theirs) => Inspection::Compared(BatchComparison::of(&ours, theirs)),
             None => Inspection::Header(*Batch::first(&ours).expect("the log has it").header()),
         };
         self.last_token += 1;
@@ -356,7 +372,9 @@ impl CopyHost for ModelHost {
         self.changes.push(change);
     }
 
-    fn warn(&mut self, _: String) {}
+    fn warn(&mut self, _: String) {
+        self.warnings += 1;
+    }
 }
 
 #[derive(Debug)]

@@ -77,11 +77,11 @@ pub(super) struct SourceFetchShape<'a> {
 pub(super) fn fetch(
     asked: &[AskedCopy<'_>],
     shape: SourceFetchShape<'_>,
-    limits: &dyn Fn(&PartitionCopy) -> (Offset, usize),
+    limits: &dyn Fn(&AskedCopy<'_>) -> (Offset, usize),
 ) -> Call {
     let clamped = |number: usize| i32::try_from(number).unwrap_or(i32::MAX);
-    let partitions = asked.iter().map(|(id, copy)| {
-        let (offset, bytes_max) = limits(copy);
+    let partitions = asked.iter().map(|entry @ (id, copy)| {
+        let (offset, bytes_max) = limits(entry);
         FetchPartition {
             partition: id.partition.get(),
             current_leader_epoch: copy.leader.1.get(),

@@ -97,7 +97,7 @@ impl Inspector {
                 self.running[key].parts.extend(read.parts);
                 self.gather(ctx, key);
             }
-            _ => self.end(key, Inspection::Unreadable),
+            _ => self.fail(key),
         }
     }
 
@@ -114,7 +114,7 @@ impl Inspector {
                 running.parts.pop_front();
                 self.gather(ctx, key);
             }
-            _ => self.end(key, Inspection::Unreadable),
+            _ => self.fail(key),
         }
     }
 
@@ -145,9 +145,14 @@ impl Inspector {
             }
             None => self.end(
                 key,
-                BatchHeader::decode(&ours).map_or(Inspection::Unreadable, Inspection::Header),
+                BatchHeader::decode(&ours).map_or(Inspection::Unreadable(None), Inspection::Header),
             ),
         }
+    }
+
+    fn fail(&mut self, key: usize) {
+        let theirs = self.running[key].order.theirs.take();
+        self.end(key, Inspection::Unreadable(theirs));
     }
 
     fn end(&mut self, key: usize, result: Inspection) {

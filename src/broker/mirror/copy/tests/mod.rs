@@ -1,3 +1,5 @@
+mod compaction;
+
 use super::lag::SourceEnds;
 use super::rehearsal::{CopyRehearsal, ModelLog};
 use super::*;
@@ -139,6 +141,31 @@ fn the_start_of_a_recreated_topic_deletes_nothing_even_without_an_error() {
     without_ids.source.logs[0] = log_of(3, &[]);
     without_ids.pass(45);
     assert_eq!(without_ids.host.logs[0].start, Offset::ZERO);
+}
+
+#[test]
+fn records_of_a_topic_that_is_recreated_and_refilled_between_two_fetches_are_not_copied() {
+    for (version, start) in [4, 7, 10, 12].into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
+        let mut it = CopyRehearsal::new(version, 2);
+        it.source.logs.iter_mut().for_each(|log| log.start = Offset::new(start));
+        it.goes_on();
+        it.source.logs.fill(log_of(0, &[&[&b"new"[..]; 3][..]; 4]));
+        match version {
+            10.. => it.source.topic_id = Uuid::from_halves(8, 8),
+            _ => assert_eq!(it.source.topic_id, Uuid::ZERO),
+        }
+        it.stops_unchanged(if version < 10 { StopCause::Diverged } else { StopCause::Recreated });
+    }
+}
+
+#[test]
+fn a_confirmed_catch_up_keeps_half_of_the_rate() {
+    for version in [7, 12] {
+        let mut it = CopyRehearsal::new(version, 1);
+        it.source.logs = CopyRehearsal::behind(64 * MIB).source.logs;
+        it.run(Duration::from_millis(2400), &mut |_, _| ());
+        assert_eq!(it.copied_mib(), 64);
+    }
 }
 
 #[test]
@@ -397,11 +424,20 @@ fn a_slow_first_copy_passes_old_gaps_within_its_rate_and_across_interruptions() 
 
 #[test]
 fn a_compaction_during_a_slow_first_copy_stops_it_only_if_it_removes_a_copied_record() {
-    // The second case merges the gaps of several batches.
     for ((batches, value_bytes), removes_copied) in
         [(100, 20_000), (5000, 320)].into_iter().flat_map(|it| [(it, false), (it, true)])
     {
         let mut it = first_copy_of_compacted(batches, value_bytes);
+        let (header, bytes) = &mut it.source.logs[0].batches[batches - 9];
+        let (mut builder, key) =
+            (BatchBuilder::new(BatchOptions::like(header)), 3_u32.to_be_bytes());
+        let timestamp = header.max_timestamp;
+        builder
+            .append(&NewRecord { timestamp, key: Some(&key), value: None, headers: &[] })
+            .unwrap();
+        builder.extend_to(header.last_offset()).unwrap();
+        bytes.clear();
+        *header = builder.finish(bytes).unwrap();
         while it.host.logs[0].batches.len() < batches / 2 && it.stop().is_none() {
             it.pass(1);
         }
@@ -413,7 +449,7 @@ fn a_compaction_during_a_slow_first_copy_stops_it_only_if_it_removes_a_copied_re
         let stop = removes_copied.then_some(StopCause::Compacted);
         assert_eq!(it.stop(), stop, "{batches}");
         match removes_copied {
-            true => assert!(it.host.logs[0].end() < tombstone.base_offset.plus(3 * 8)),
+            true => assert!(it.host.logs[0].end() == tombstone.base_offset),
             false => assert!(it.host.logs == it.source.logs),
         }
     }
