@@ -43,7 +43,7 @@ fn log_from(words: &str) -> ModelLog {
                     let record = NewRecord { timestamp, key: Some(&key), value, headers: &[] };
                     match letter {
                         b'_' => builder.extend_to(Offset::new(at)).unwrap(),
-                        _ => _ = builder.append(&record).unwrap(),
+                        _ => builder.append(&record).unwrap(),
                     }
                 }
                 builder.finish(&mut bytes).unwrap();
