@@ -17,8 +17,7 @@ GATE_ROW, ALL_ROW = "gate", "all"
 
 MKFS = ("mkfs.ext4", "mkfs.xfs", "mkfs.btrfs")
 RUST_TESTS = "python3 -B tests/runner/rust_tests.py"
-# Clippy keeps no incremental state, because writing it lengthens the gate's first run.
-CLIPPY = "CARGO_INCREMENTAL=0 cargo clippy --workspace --locked --all-features"
+CLIPPY = "cargo clippy --workspace --locked --all-features"
 # The modules of tests/library that ask the classes of Kafka and Avro.
 ORACLES = (
     "protocol::definitions::", "protocol::hostile::", "protocol::judged::", "protocol::second_opinion::",
@@ -82,11 +81,12 @@ USUAL = [
     """, BUILT, PREPARED),
     Stage("process", FOREGROUND, f"{RUST_TESTS} run process,mounts", BUILT, ("unit",), programs=MKFS,
           root_for="mount file systems"),
-    # The cases of these stages share one pool, which fills the cores.
+    # The cases of these stages share one pool, which fills the cores. The gate's few begin beside `process`, which
+    # uses little more than one core.
     Stage("some_clients", FOREGROUND, f"tests/clients/run {' '.join(GATE_CLIENTS.split())}",
-          ("optimized", "install"), RUST),
+          ("optimized", "install"), ("unit",)),
     Stage("some_clusters", FOREGROUND, f"tests/chaos/run {' '.join(GATE_CLUSTERS.split())}", (*BUILT, "install"),
-          RUST, root_for=NAMESPACES),
+          ("unit",), root_for=NAMESPACES),
     Stage("clients", FOREGROUND, "tests/clients/run", INSTALLED, RUST),
     Stage("suites", FOREGROUND, "tests/clients/suites/run", INSTALLED, RUST),
     Stage("packaging", FOREGROUND, "tests/packaging/run", INSTALLED, RUST, root_for=NAMESPACES),
@@ -179,7 +179,7 @@ def timings(manual: str) -> dict[str, Timing]:
     if odd := budgets.keys() ^ {*STAGES, GATE_ROW, ALL_ROW}:
         raise SystemExit(f"the budgets in {MANUAL} and the stages differ in: {', '.join(sorted(odd))}")
     # The foreground may leave the background no CPU time until it ends, and the stages of the pool end together.
-    longest = budgets | {it.name: budgets[ALL_ROW] for it in USUAL if it.lane is BACKGROUND or it.after == RUST}
+    longest = budgets | {it.name: budgets[ALL_ROW] for it in USUAL if it.lane is BACKGROUND or "unit" in it.after}
     # So may `replay` and `production`, beside which `planted` builds its own simulator.
     longest["planted"] += budgets["replay"] + budgets["production"]
     return {name: Timing(seconds, 2 * longest[name] + 600) for name, seconds in budgets.items()}

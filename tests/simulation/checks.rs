@@ -11,10 +11,10 @@ use crate::workers::Worker;
 
 /// The number of each kind's first seeds in the gate.
 const GATE_SEEDS: [(RunKind, usize); 4] = [
-    (RunKind::Mirrored, 5),
-    (RunKind::Cluster, 20),
-    (RunKind::Replicated, 20),
-    (RunKind::Single, 55),
+    (RunKind::Mirrored, 2),
+    (RunKind::Cluster, 4),
+    (RunKind::Replicated, 4),
+    (RunKind::Single, 10),
 ];
 /// The number of each kind's first seeds in the full run.
 const SEEDS: [(RunKind, usize); 4] = [

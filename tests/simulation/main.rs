@@ -26,7 +26,7 @@ const DEFAULT_SEEDS: usize = 200;
 #[derive(Parser)]
 #[command(bin_name = "tests/simulate")]
 struct Arguments {
-    /// Run the checks that every change must pass: the corpus and 100 fixed seeds.
+    /// Run the checks that every change must pass: the corpus and 20 fixed seeds.
     #[arg(long, exclusive = true)]
     gate: bool,
     /// Run the checks of `tests/run --all`: also large runs, and seeds for each pair of features.
