@@ -18,9 +18,12 @@ pub const BUCKET_PLACE: &str = "millstream.bucket.place.";
 /// Followed by the id of a deleted topic whose folder may still exist: its [`BucketDeletion`].
 pub const BUCKET_DELETED: &str = "millstream.bucket.deleted.";
 /// Followed by `TOPIC_ID:PARTITION`. Set from the moment at which an existing topic becomes tiered
-/// until the partition's first upload. Meanwhile no uploaded record leaves a disk, so the partition is
-/// tiered from the start of its local log. The value is the topic's [`Image::activation`], so a late
-/// request cannot remove the next mark.
+/// until the uploads have passed every offset at which a replica's log may begin. The value is the
+/// topic's [`Image::activation`], so a late request cannot change the next mark. From the first upload
+/// on, a colon and the end of the uploads follow.
+///
+/// No uploaded record beyond that end leaves a disk. So a log that begins later has lost its earlier
+/// records to retention, and a manifest that ends earlier has lost uploads.
 pub const BUCKET_NEW: &str = "millstream.bucket.new.";
 /// Followed by a topic's id: see [`Image::activation`].
 pub const BUCKET_ACTIVATIONS: &str = "millstream.bucket.activations.";
@@ -119,9 +122,20 @@ impl Image {
         all.filter_map(|(topic, state)| Some((topic.parse().ok()?, BucketDeletion::parse(state))))
     }
 
-    /// See [`BUCKET_NEW`].
+    /// Whether the partition has the mark [`BUCKET_NEW`], and awaits its first upload.
     pub fn is_newly_tiered(&self, id: TopicPartition) -> bool {
-        self.bucket_setting(&newly_tiered_name(id)).is_some()
+        self.bucket_setting(&newly_tiered_name(id)).is_some_and(|mark| !mark.contains(':'))
+    }
+
+    /// The end of the uploads in the partition's mark [`BUCKET_NEW`].
+    pub fn noted_upload_end(&self, id: TopicPartition) -> Option<Offset> {
+        let (_, end) = self.bucket_setting(&newly_tiered_name(id))?.split_once(':')?;
+        end.parse().ok().map(Offset::new)
+    }
+
+    /// The value of [`BUCKET_NEW`] for a partition of `topic` whose uploads have reached `end`.
+    pub fn upload_end_note(&self, topic: Uuid, end: Offset) -> String {
+        format!("{}:{}", self.activation(topic), end.get())
     }
 
     pub fn bucket_setting(&self, name: &str) -> Option<&str> {

@@ -9,7 +9,7 @@ import wire
 from broker import BINARY
 from cases import case
 from cases.replication import three_brokers
-from cases.tiering import EAGER, LATEST_TIERED, TIERED, listed, wait_uploaded
+from cases.tiering import EAGER, EARLIEST_LOCAL, LATEST_TIERED, TIERED, listed, wait_uploaded
 from cluster import expect
 from sandbox import shell
 
@@ -110,3 +110,40 @@ def tiered_unconfirmed_follower(cluster):
     expect("the offsets of the retries", [it.base_offset for it in retries], [1, 2])
     expect("the records", admin.read(cluster, "events"), ["common", "confirmed", "unconfirmed"])
     return "both retries stored once"
+
+
+@case("chaos")
+def tiered_backlog(cluster):
+    """A gap among the records from before a topic was tiered is skipped only if no upload has passed it."""
+    def keep(segments):
+        """The settings that upload and delete all but this many segments."""
+        size = segments * 1050
+        return {"local.retention.bytes": size, "remote.copy.lag.bytes": size, "remote.copy.lag.ms": 86_400_000}
+
+    def wait_local_start(node, offset):
+        cluster.wait(f"the local start {offset}", lambda: listed(node, "old", EARLIEST_LOCAL).offset == offset)
+
+    first, second, _ = tiered_brokers(cluster, {})
+    admin.configure(cluster, admin.BROKER, 2, {"log.retention.bytes": 5 * 1050})
+    admin.create(cluster, "old", [[1, 2]], {"internal.segment.bytes": 2000, "min.insync.replicas": 1})
+    values = [str(number) * 1000 for number in range(8)]
+    for value in values:
+        admin.write(cluster, "old", value)
+    cluster.wait("the follower's retention", lambda: admin.sizes(second)["old", 0] < 6 * 1050)
+    admin.configure(cluster, admin.TOPIC, "old", {"remote.storage.enable": "true", "retention.bytes": -1} | keep(7))
+    wait_local_start(first, 1)
+    [manifest] = cluster.folder.glob("bucket/*/*/0/manifest")
+    earlier = {path: path.read_bytes() for path in manifest.parent.iterdir()}
+    first.stop()
+    cluster.wait("the skip", lambda: second.says("offsets from 1 to 3 .* so consumers skip them"))
+    admin.configure(cluster, admin.TOPIC, "old", keep(3))
+    wait_local_start(second, 5)
+    expect("the records", admin.read(cluster, "old"), values[:1] + values[3:])
+    second.stop()
+    for path in {*manifest.parent.iterdir()} - earlier.keys():
+        path.unlink()
+    manifest.write_bytes(earlier[manifest])
+    second.start()
+    cluster.wait("a verdict", lambda: second.says("offsets from 1 to 5"))
+    expect("a hole", bool(second.says("offsets from 1 to 5 .* so uploads stop")), True)
+    return "one gap skipped, one hole reported"

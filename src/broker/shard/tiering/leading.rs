@@ -212,6 +212,7 @@ impl TieringHost<'_> {
             was_turned_off: tiering.ownership.has_turned_off(image, id.topic),
             has_untiered_replicas: image.partition(id).is_some_and(|it| it.replicas.len() > 1)
                 && image.is_newly_tiered(id),
+            noted_upload_end: image.noted_upload_end(id),
             last_cut: image.log_cuts(id).last().map(|cut| cut.epoch),
             permits: TierPermits {
                 cut: accepts_loss || hosted.is_unclean,
@@ -244,14 +245,7 @@ impl TieringHost<'_> {
         // The remedy of a conflict changes the manifest, so it is not for another cluster's prefix.
         problems.retain(|_| !is_foreign || machine.conflict().is_none());
         let extent = machine.extent();
-        let uploaded_end = match is_owner {
-            true if is_new => extent.uploaded_end.min(extent.start),
-            true => extent.uploaded_end,
-            false => Offset::ZERO,
-        };
-        if is_new && is_owner && extent.uploaded_end > extent.start {
-            self.swap(newly_tiered_name(id), String::new());
-        }
+        let uploaded_end = if is_owner { self.note_uploads(id, is_new) } else { Offset::ZERO };
         self.service.partition_mut(slot).tier.extent = TierExtent { uploaded_end, ..extent };
         // If the write-ahead log has no room, the next run tries again.
         start
@@ -261,6 +255,24 @@ impl TieringHost<'_> {
         problems.iter().for_each(|problem| self.report(id, problem));
         step.into_iter().for_each(|step| self.take_step(id, slot, step));
         parked.into_iter().for_each(|key| self.evaluate(key));
+    }
+
+    /// Brings the mark [`BUCKET_NEW`](crate::metadata::BUCKET_NEW) up to date, if the partition has one.
+    /// Returns the offset up to which local segments may be deleted.
+    fn note_uploads(&mut self, id: TopicPartition, is_new: bool) -> Offset {
+        let (image, machine) = (&self.view.image, &self.tiering.leaders[&id].machine);
+        let TierExtent { start, uploaded_end, .. } = machine.extent();
+        let noted = if is_new { Some(start) } else { image.noted_upload_end(id) };
+        let Some(noted) = noted.map(|end| end.max(start)).filter(|end| *end < uploaded_end) else {
+            return uploaded_end;
+        };
+        let untiered_end = machine.manifest().and_then(|manifest| manifest.untiered_end);
+        let mark = match untiered_end > Some(uploaded_end) {
+            true => image.upload_end_note(id.topic, uploaded_end),
+            false => String::new(),
+        };
+        self.swap(newly_tiered_name(id), mark);
+        noted
     }
 
     fn release_if_compared(&mut self, id: TopicPartition, slot: u32) {

@@ -69,6 +69,9 @@ pub struct TierFacts<'a> {
     pub was_turned_off: bool,
     /// Set until the first upload of a partition that had several replicas when it became tiered.
     pub has_untiered_replicas: bool,
+    /// How far the metadata says that such a partition's uploads have come. `None` before the first,
+    /// and once they have passed [`Manifest::untiered_end`].
+    pub noted_upload_end: Option<Offset>,
     /// The epoch of the last leader that has continued a shortened log.
     pub last_cut: Option<LeaderEpoch>,
 }

@@ -94,8 +94,10 @@ impl TierLeader {
         self.awaits_permission = false;
         if reached < start {
             // Before tiering was turned on, each replica applied retention by itself.
-            // That explains no gap which uploads have passed.
-            let is_explained = next.is_of(facts.incarnation) && !has_lost_uploads;
+            // That explains no gap which uploads have passed, as the metadata or the folder shows.
+            let is_explained = next.is_of(facts.incarnation)
+                && facts.noted_upload_end.is_some_and(|noted| noted <= reached)
+                && !has_lost_uploads;
             let untiered_end = next.untiered_end.filter(|_| is_explained);
             if !facts.permits.hole
                 && Some(start) > untiered_end.max(Some(partition.tier.untiered_start))

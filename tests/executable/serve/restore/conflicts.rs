@@ -92,10 +92,10 @@ fn a_lost_log_begins_after_the_segments_that_an_earlier_manifest_lacks() {
     it.assert_reads_from(0, &[]);
 }
 
-/// To this leader, the bucket looks as if another replica had begun the uploads with records that
-/// retention had removed here.
+/// The bucket looks as if another replica had begun the uploads with records that retention had removed
+/// here. The chaos case `tiered_backlog` has such a replica.
 #[test]
-fn a_log_that_began_later_before_the_topic_was_tiered_is_no_hole() {
+fn lost_uploads_do_not_pass_for_the_retention_before_the_topic_was_tiered() {
     let mut it = with_earlier_manifest();
     for suffix in [".log", ".meta"] {
         it.objects(suffix)[1..].iter().for_each(|object| fs::remove_file(object).unwrap());
@@ -104,6 +104,8 @@ fn a_log_that_began_later_before_the_topic_was_tiered_is_no_hole() {
     let manifest = Manifest::decode(&fs::read(&path).unwrap()).unwrap();
     fs::write(path, Manifest { untiered_end: Some(Offset::new(3)), ..manifest }.encode()).unwrap();
     it.node.restart();
+    it.wait_for_failed_fetch(1, "the offsets from 1 to 3 are neither in the bucket nor");
+    run_logged_command(&it);
     upload_one(&mut it);
     it.assert_reads_from(3, &["--from", "3"]);
 }
