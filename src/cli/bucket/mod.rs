@@ -12,7 +12,7 @@ use crate::tier::{Manifest, ObjectStore, ObjectVersion, PartitionKeys};
 
 /// Find and repair disagreements between brokers and the bucket of tiered storage
 ///
-/// These commands work on the bucket itself, while the brokers run or not. They delete no object.
+/// These commands work on the bucket itself, while the brokers run or not. They delete no segment.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

@@ -95,12 +95,11 @@ fn visit(
     segments.extend_from_slice(&current.set_aside);
     segments.cold_sort_by_key(|it| (it.name.base_offset, Reverse((it.name, it.end_offset))));
     segments.dedup_by_key(|it| it.name);
-    let (mut next, mut rows) = (current.clone(), Vec::new());
+    let (mut next, mut rows, mut brought_back) = (current.clone(), Vec::new(), Vec::new());
     for segment in &segments {
         let state = match next.bring_back(segment) {
             true if args.bring_back => {
-                GivenUpRecords::revoke(store, keys, &listing, segment.name)
-                    .map_err(|error| format!("cannot change {folder}: {error}"))?;
+                brought_back.push(segment);
                 "brought back"
             }
             true => "in a hole",
@@ -120,6 +119,11 @@ fn visit(
             ("newest_record", newest.map_or(Json::Null, |it| Json::text(timestamp::format(it)))),
             ("state", Json::text(state)),
         ]));
+    }
+    // This comes first, because a leader cuts a manifest that serves records which are given up.
+    for segment in brought_back {
+        GivenUpRecords::revoke(store, keys, &listing, segment, &next)
+            .map_err(|error| format!("cannot change {folder}: {error}"))?;
     }
     if args.bring_back && next != current {
         next.replace(store, keys, Some(version))?;

@@ -53,7 +53,8 @@ impl GivenUpRecords {
         })
     }
 
-    /// Takes the choice back for a segment that an operator serves again.
+    /// Takes the choice back for the records of `segment` that `manifest` serves again. The offsets of
+    /// its later records are reused, so they stay given up.
     ///
     /// # Errors
     ///
@@ -62,10 +63,21 @@ impl GivenUpRecords {
         store: &dyn ObjectStore,
         keys: &PartitionKeys,
         listing: &[String],
-        segment: SegmentName,
+        segment: &RemoteSegment,
+        manifest: &Manifest,
     ) -> Result<(), BucketError> {
-        let mut own = listing.iter().filter(|it| parse(it).is_some_and(|it| it.0 == segment));
-        own.try_for_each(|object| store.delete(&[format!("{}{object}", keys.folder())]))
+        let served = manifest.segments.iter().find(|served| served.name == segment.name);
+        let Some(end) = served.map(|served| served.end_offset) else { return Ok(()) };
+        let is_revoked = |(name, offset)| name == segment.name && offset < end;
+        let revoked = listing.iter().filter(|object| parse(object).is_some_and(is_revoked));
+        let revoked = Vec::from_iter(revoked.map(|object| format!("{}{object}", keys.folder())));
+        if revoked.is_empty() {
+            return Ok(());
+        }
+        if end < segment.end_offset {
+            Self(BTreeMap::from([(segment.name, end)])).write(store, keys)?;
+        }
+        store.delete(&revoked)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -79,9 +91,19 @@ impl GivenUpRecords {
         RemoteSegment { end_offset, ..*segment }
     }
 
-    /// The first offset at which `manifest` serves a record that is given up.
+    /// The offset of the cut that has given up records of `manifest`, and the index of the first
+    /// segment with such records.
+    pub(super) fn cut_of(&self, manifest: &Manifest) -> Option<(Offset, usize)> {
+        let index = manifest.segments.iter().position(|segment| self.kept(segment) != *segment)?;
+        Some((self.0[&manifest.segments[index].name], index))
+    }
+
+    /// The first offset at which `manifest` serves a record that is given up. If its pages were
+    /// rebuilt, a placeholder stands for the first of them.
     pub(super) fn first_in(&self, manifest: &Manifest) -> Option<Offset> {
-        let first = manifest.segments.iter().find(|segment| self.kept(segment) != **segment)?;
-        Some(self.kept(first).end_offset.max(manifest.start))
+        let (cut, index) = self.cut_of(manifest)?;
+        let lost = manifest.segments[..index].iter().rev().take_while(|it| it.is_placeholder());
+        let first = lost.last().unwrap_or(&manifest.segments[index]);
+        Some(first.name.base_offset.max(cut).max(manifest.start))
     }
 }

@@ -29,6 +29,10 @@ pub(super) fn join(
     // A root that was put back cannot have named the uploads of later leaders. They stay unnamed,
     // so that its next leader adopts them.
     candidates.retain(|it| it.name.leader_epoch <= whole.leader_epoch);
+    // Nor can it have named the uploads after a cut of its own records, whatever their epochs.
+    if let Some((cut, _)) = survey.given_up.cut_of(&whole) {
+        candidates.retain(|it| it.name.base_offset < cut);
+    }
     for (offsets, largest_timestamp) in &lost {
         let found = chain(&candidates, offsets);
         let starts = [offsets.start].into_iter().chain(found.iter().map(|it| it.end_offset));

@@ -24,7 +24,7 @@ pub(super) fn upload_one(it: &mut Tiered) {
     it.upload_all();
 }
 
-fn on_bucket(it: &Tiered, arguments: &[&str]) -> Vec<u8> {
+pub(super) fn on_bucket(it: &Tiered, arguments: &[&str]) -> Vec<u8> {
     let output = millstream(&["bucket"]).args(arguments).args(options(&root(it))).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     output.stdout

@@ -7,7 +7,7 @@ use millstream::tier::{BucketOwner, Manifest, SegmentMeta};
 use millstream::types::{LeaderEpoch, Offset};
 use millstream_testing::waiting::eventually;
 
-use super::conflicts::{root, run_logged_command, set_aside, upload_one};
+use super::conflicts::{on_bucket, root, run_logged_command, set_aside, upload_one};
 use super::ownership::{claim, wait_for_rounds};
 use super::{Restore, Tiered, assert_refuses_writes, start_in, uploaded};
 
@@ -94,6 +94,29 @@ fn a_manifest_from_before_a_continuation_serves_no_record_that_was_given_up() {
 }
 
 #[test]
+fn only_the_records_that_are_brought_back_are_no_longer_given_up() {
+    let mut it = uploaded(1024);
+    upload_one(&mut it);
+    // One segment of two batches.
+    (0..2).for_each(|_| it.write(1024));
+    it.upload_all();
+    it.node.stop();
+    let (path, segments) = (it.objects("manifest").remove(0), manifest(&it).segments);
+    let folder = path.parent().unwrap().strip_prefix(root(&it)).unwrap().to_str().unwrap();
+    let continue_at = |at| on_bucket(&it, &["continue", folder, "--at", at, "--execute"]);
+    let cut = |index: usize, at| path.with_file_name(format!("{}.{at}.cut", segments[index].name));
+    continue_at("1");
+    assert!(cut(1, 1).exists() && cut(2, 1).exists());
+    continue_at("3");
+    set_aside(&it, &["--bring-back"]);
+    assert_eq!(it.objects(".cut"), [cut(2, 3)]);
+    continue_at("4");
+    it.node.restart();
+    it.written.truncate(3 * 1024);
+    it.assert_reads_from(0, &["-n", "3"]);
+}
+
+#[test]
 fn tiering_that_goes_off_and_on_after_a_claim_deletes_the_former_owners_segments() {
     let mut it = uploaded(2048);
     it.node.stop();
@@ -102,12 +125,31 @@ fn tiering_that_goes_off_and_on_after_a_claim_deletes_the_former_owners_segments
     fs::write(&path, "unreadable").unwrap();
     it.node = start_in(it.copy_stopped_disk(), &root(&it));
     claim(&it);
+    turn_off_and_on_before_reading(it, &deleted, &intact);
+}
+
+#[test]
+fn tiering_that_goes_off_and_on_after_a_restore_deletes_the_former_owners_segments() {
+    let mut it = uploaded(2048);
+    let restore = Restore::of(&it);
+    eventually(|| restore.report(&[]), |plan| plan["partitions"][0]["end_offset"] == 2);
+    it.node.stop();
+    let (deleted, path) = (it.objects(".log"), it.objects("manifest").remove(0));
+    let intact = fs::read(&path).unwrap();
+    assert_eq!(restore.report(&["--execute"])["restored"], true);
+    fs::write(&path, "unreadable").unwrap();
+    it.node = start_in(restore.folder, &root(&it));
+    turn_off_and_on_before_reading(it, &deleted, &intact);
+}
+
+/// The new owner gets the former owner's manifest, which is `intact`, only after the change.
+fn turn_off_and_on_before_reading(mut it: Tiered, deleted: &[PathBuf], intact: &[u8]) {
     wait_for_rounds(&it);
     it.set(&["remote.storage.enable=false", "remote.log.delete.on.disable=true"]);
     it.write(1024);
     it.set(&["remote.storage.enable=true"]);
     it.node.stop();
-    fs::write(&path, intact).unwrap();
+    fs::write(it.objects("manifest").remove(0), intact).unwrap();
     it.node.restart();
     it.assert_reads_from(2, &[]);
     it.upload_all();

@@ -101,6 +101,43 @@ fn a_cut_in_a_page_sets_all_later_segments_aside() {
     assert_eq!(it.objects(".log").len(), 41);
 }
 
+/// The cut is within the pages of the earlier root. Its leader has the epoch of the later uploads.
+#[test]
+fn a_root_from_before_a_continuation_gets_the_later_history_with_or_without_its_pages() {
+    let mut it = with_segments(20);
+    let disk = it.copy_disk();
+    upload(&mut it, 20);
+    it.node.stop();
+    let with_bytes = |path| (fs::read(&path).unwrap(), path);
+    let (given_up, manifest) = with_bytes(it.objects("manifest").remove(0));
+    let pages = Vec::from_iter(it.objects(".page").into_iter().map(with_bytes));
+    it.node = start_in(disk, &root(&it));
+    claim(&it);
+    run_logged_command(&it);
+    it.written.truncate(20 * 1024);
+    // Each has five records, so one of them spans the end of the earlier pages.
+    it.set(&["internal.segment.bytes=6000"]);
+    let own = format!("{:01023}\n", 77).repeat(25);
+    it.node.produce(&["t", "--batch-bytes", "1"], own.as_bytes());
+    it.written += &own;
+    it.upload_all();
+    assert_eq!(it.objects(".cut").len(), 20);
+    for (has_pages, is_restored) in [(true, false), (false, false), (false, true)] {
+        it.node.stop();
+        fs::write(&manifest, &given_up).unwrap();
+        it.objects(".page").iter().for_each(|page| fs::remove_file(page).unwrap());
+        for (bytes, page) in pages.iter().filter(|_| has_pages) {
+            fs::write(page, bytes).unwrap();
+        }
+        match is_restored {
+            true => it.node = Restore::of(&it).execute(&[]).1,
+            false => it.node.restart(),
+        }
+        it.assert_reads_from(0, &[]);
+        eventually(|| set_aside(&it, &[]).as_array().unwrap().len(), |count| *count == 20);
+    }
+}
+
 /// The segments have no objects. The empty logs continue after them, as after the loss of a disk.
 #[test]
 fn long_flat_manifests_fit_into_memory_bytes() {
