@@ -49,6 +49,16 @@ pub(super) fn start_in(folder: Folder, bucket: &Path) -> Node {
     Node::start_in(folder, &options(bucket).iter().map(String::as_str).collect::<Vec<_>>())
 }
 
+const CLAIM: &str = "`millstream bucket claim ";
+
+pub(super) fn logged_claim(node: &Node, bucket: &Path) -> Command {
+    let log = eventually(|| node.last_words(), |log| log.contains(CLAIM));
+    let words = log.rsplit(CLAIM).next().unwrap().split('`').next().unwrap().split(' ');
+    let mut command = millstream(&["bucket", "claim", "--execute"]);
+    command.args(words).args(options(bucket));
+    command
+}
+
 impl Tiered {
     pub(super) fn start(segment_bytes: usize) -> Self {
         // A stalled disk would hold up the heartbeats that `restore` looks for.
@@ -472,7 +482,7 @@ fn assert_has_numbers(node: &Node, last: u32, format: u32) {
 fn the_bucket_of_each_released_format_is_read_and_continued() {
     for format in FIRST_FORMAT..=VERSION {
         let (folder, bucket) = released(format);
-        let node = start_in(folder, &bucket);
+        let mut node = start_in(folder, &bucket);
         assert_has_numbers(&node, 5000, format);
         node.run(&["configs", "set", "--all-brokers", "remote.log.upload.interval.max.ms=1"]);
         node.produce(&["old"], b"5001\n");
@@ -480,8 +490,23 @@ fn the_bucket_of_each_released_format_is_read_and_continued() {
             let described = node.run(&["topics", "describe", "old", "--json"]);
             serde_json::from_slice::<Value>(&described).unwrap()["partitions"][0].take()
         };
-        eventually(partition, |it| it["local_start_offset"] == it["end_offset"].as_i64().unwrap());
+        let is_uploaded =
+            |it: &Value| it["local_start_offset"] == it["end_offset"].as_i64().unwrap();
+        // Since format 16, a broker notices that its files are a copy.
+        let needs_claim = || format >= 16 && node.last_words().contains(CLAIM);
+        eventually(partition, |it| is_uploaded(it) || needs_claim());
+        if needs_claim() {
+            assert!(logged_claim(&node, &bucket).status().unwrap().success(), "format {format}");
+        }
+        eventually(partition, is_uploaded);
         assert_has_numbers(&node, 5001, format);
+        // Earlier archives have no `.cut` objects, and no manifest from before them.
+        if let Ok(earlier) = fs::read(bucket.with_file_name("earlier-manifest")) {
+            node.stop();
+            fs::write(objects(&bucket, "manifest").remove(0), earlier).unwrap();
+            node.restart();
+            assert_has_numbers(&node, 5001, format);
+        }
     }
 }
 

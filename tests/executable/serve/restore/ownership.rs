@@ -2,27 +2,17 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::process::Command;
 
-use millstream_testing::command::{finish, millstream};
+use millstream_testing::command::finish;
 use millstream_testing::folder::content;
-use millstream_testing::node::Node;
 use millstream_testing::waiting::eventually;
 
 use super::conflicts::{restart_on, root, upload_one};
-use super::{MEBIBYTE, Tiered, assert_refuses_writes, options, start_in, uploaded};
-
-fn logged_claim(it: &Tiered, node: &Node) -> Command {
-    const COMMAND: &str = "`millstream bucket claim ";
-    let log = eventually(|| node.last_words(), |log| log.contains(COMMAND));
-    let words = log.rsplit(COMMAND).next().unwrap().split('`').next().unwrap().split(' ');
-    let mut command = millstream(&["bucket", "claim", "--execute"]);
-    command.args(words).args(options(&root(it)));
-    command
-}
+use super::{MEBIBYTE, Tiered, assert_refuses_writes, start_in, uploaded};
+use crate::serve::tiering::logged_claim;
 
 pub(super) fn claim(it: &Tiered) {
-    let output = logged_claim(it, &it.node).output().unwrap();
+    let output = logged_claim(&it.node, &root(it)).output().unwrap();
     assert!(output.status.success(), "{output:?}");
 }
 
@@ -52,7 +42,7 @@ fn a_copy_of_a_running_cluster_changes_nothing_and_cannot_claim() {
     assert_eq!(it.objects(".log"), segments);
     assert_eq!(copy.run(&["consume", "t", "--from", "2"]), b"of the copy\n");
 
-    let refusal = logged_claim(&it, &copy).output().unwrap();
+    let refusal = logged_claim(&copy, &root(&it)).output().unwrap();
     assert!(String::from_utf8_lossy(&refusal.stderr).contains("still writes"), "{refusal:?}");
     let health = eventually(
         || finish(copy.command(&["cluster", "health"]), b""),
