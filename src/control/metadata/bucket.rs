@@ -74,6 +74,17 @@ pub fn newly_tiered_name(id: TopicPartition) -> String {
     format!("{BUCKET_NEW}{}:{}", id.topic, id.partition)
 }
 
+/// The end of the uploads in the partition's mark [`BUCKET_NEW`].
+pub fn noted_upload_end(image: &Image, id: TopicPartition) -> Option<Offset> {
+    let (_, end) = image.bucket_setting(&newly_tiered_name(id))?.split_once(':')?;
+    end.parse().ok().map(Offset::new)
+}
+
+/// The value of [`BUCKET_NEW`] for a partition of `topic` whose uploads have reached `end`.
+pub fn upload_end_note(image: &Image, topic: Uuid, end: Offset) -> String {
+    format!("{}:{}", image.activation(topic), end.get())
+}
+
 /// See [`BUCKET_REFILL`].
 pub fn refill_name(id: TopicPartition) -> String {
     format!("{BUCKET_REFILL}{}:{}", id.topic, id.partition)
@@ -125,17 +136,6 @@ impl Image {
     /// Whether the partition has the mark [`BUCKET_NEW`], and awaits its first upload.
     pub fn is_newly_tiered(&self, id: TopicPartition) -> bool {
         self.bucket_setting(&newly_tiered_name(id)).is_some_and(|mark| !mark.contains(':'))
-    }
-
-    /// The end of the uploads in the partition's mark [`BUCKET_NEW`].
-    pub fn noted_upload_end(&self, id: TopicPartition) -> Option<Offset> {
-        let (_, end) = self.bucket_setting(&newly_tiered_name(id))?.split_once(':')?;
-        end.parse().ok().map(Offset::new)
-    }
-
-    /// The value of [`BUCKET_NEW`] for a partition of `topic` whose uploads have reached `end`.
-    pub fn upload_end_note(&self, topic: Uuid, end: Offset) -> String {
-        format!("{}:{}", self.activation(topic), end.get())
     }
 
     pub fn bucket_setting(&self, name: &str) -> Option<&str> {

@@ -28,7 +28,8 @@ pub use self::admission::add_listeners_advice;
 pub use self::bucket::{
     BUCKET_ACTIVATIONS, BUCKET_DEACTIVATED, BUCKET_DELETED, BUCKET_FULL, BUCKET_MATCHED,
     BUCKET_NEW, BUCKET_OWNER, BUCKET_PLACE, BUCKET_REFILL, BUCKET_REPLACED, BUCKET_SOURCE,
-    BucketDeletion, RefillReport, newly_tiered_name, refill_name,
+    BucketDeletion, RefillReport, newly_tiered_name, noted_upload_end, refill_name,
+    upload_end_note,
 };
 pub use self::deleted_credentials::credential_key;
 pub use self::feature::{

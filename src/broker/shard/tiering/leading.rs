@@ -5,7 +5,7 @@ use core::time::Duration;
 use super::{Recipient, TieringHost};
 use crate::config::TierMode;
 use crate::log::RetentionLimits;
-use crate::metadata::newly_tiered_name;
+use crate::metadata::{Image, newly_tiered_name, noted_upload_end, upload_end_note};
 use crate::partition::{Durability, Marker, TierExtent};
 use crate::partitions::{Answer, Ask};
 use crate::tier::{
@@ -39,6 +39,26 @@ pub(super) struct HostedLeader {
     due: Option<Instant>,
     /// The questions that wait for the manifest.
     pub(super) parked: Vec<u64>,
+}
+
+/// The offset up to which local segments may be deleted, and the next value of the partition's mark
+/// [`BUCKET_NEW`](crate::metadata::BUCKET_NEW) if it has to change.
+fn note_uploads(
+    image: &Image,
+    id: TopicPartition,
+    machine: &TierLeader,
+) -> (Offset, Option<String>) {
+    let TierExtent { start, uploaded_end, .. } = machine.extent();
+    let noted = if image.is_newly_tiered(id) { Some(start) } else { noted_upload_end(image, id) };
+    let Some(noted) = noted.map(|end| end.max(start)).filter(|end| *end < uploaded_end) else {
+        return (uploaded_end, None);
+    };
+    let untiered_end = machine.manifest().and_then(|manifest| manifest.untiered_end);
+    let mark = match untiered_end > Some(uploaded_end) {
+        true => upload_end_note(image, id.topic, uploaded_end),
+        false => String::new(),
+    };
+    (noted, Some(mark))
 }
 
 impl TieringHost<'_> {
@@ -76,14 +96,12 @@ impl TieringHost<'_> {
         self.run_leader(id);
     }
 
-    /// Whether the metadata says that the partition is tiered from the start of its local log.
-    fn recall_untiered_start(&mut self, id: TopicPartition, slot: u32) -> bool {
-        let is_new = self.view.image.is_newly_tiered(id);
-        if is_new {
+    /// The metadata may say that the partition is tiered from the start of its local log.
+    fn recall_untiered_start(&mut self, id: TopicPartition, slot: u32) {
+        if self.view.image.is_newly_tiered(id) {
             let partition = self.service.partition_mut(slot);
             partition.tier.untiered_start = partition.log.start_offset();
         }
-        is_new
     }
 
     fn add_leader(&mut self, id: TopicPartition, slot: u32) {
@@ -212,7 +230,7 @@ impl TieringHost<'_> {
             was_turned_off: tiering.ownership.has_turned_off(image, id.topic),
             has_untiered_replicas: image.partition(id).is_some_and(|it| it.replicas.len() > 1)
                 && image.is_newly_tiered(id),
-            noted_upload_end: image.noted_upload_end(id),
+            noted_upload_end: noted_upload_end(image, id),
             last_cut: image.log_cuts(id).last().map(|cut| cut.epoch),
             permits: TierPermits {
                 cut: accepts_loss || hosted.is_unclean,
@@ -230,7 +248,7 @@ impl TieringHost<'_> {
             return self.schedule_leader(id, Some(self.now.instant.after(RESTART_POLL)));
         }
         self.release_if_compared(id, slot);
-        let is_new = self.recall_untiered_start(id, slot);
+        self.recall_untiered_start(id, slot);
         let step = self.with_leader((id, slot), TierLeader::next);
         self.note_findings(id);
         let report_at = self.report_refill(id, slot);
@@ -245,7 +263,13 @@ impl TieringHost<'_> {
         // The remedy of a conflict changes the manifest, so it is not for another cluster's prefix.
         problems.retain(|_| !is_foreign || machine.conflict().is_none());
         let extent = machine.extent();
-        let uploaded_end = if is_owner { self.note_uploads(id, is_new) } else { Offset::ZERO };
+        let (uploaded_end, mark) = match is_owner {
+            true => note_uploads(&self.view.image, id, machine),
+            false => (Offset::ZERO, None),
+        };
+        if let Some(mark) = mark {
+            self.swap(newly_tiered_name(id), mark);
+        }
         self.service.partition_mut(slot).tier.extent = TierExtent { uploaded_end, ..extent };
         // If the write-ahead log has no room, the next run tries again.
         start
@@ -255,24 +279,6 @@ impl TieringHost<'_> {
         problems.iter().for_each(|problem| self.report(id, problem));
         step.into_iter().for_each(|step| self.take_step(id, slot, step));
         parked.into_iter().for_each(|key| self.evaluate(key));
-    }
-
-    /// Brings the mark [`BUCKET_NEW`](crate::metadata::BUCKET_NEW) up to date, if the partition has one.
-    /// Returns the offset up to which local segments may be deleted.
-    fn note_uploads(&mut self, id: TopicPartition, is_new: bool) -> Offset {
-        let (image, machine) = (&self.view.image, &self.tiering.leaders[&id].machine);
-        let TierExtent { start, uploaded_end, .. } = machine.extent();
-        let noted = if is_new { Some(start) } else { image.noted_upload_end(id) };
-        let Some(noted) = noted.map(|end| end.max(start)).filter(|end| *end < uploaded_end) else {
-            return uploaded_end;
-        };
-        let untiered_end = machine.manifest().and_then(|manifest| manifest.untiered_end);
-        let mark = match untiered_end > Some(uploaded_end) {
-            true => image.upload_end_note(id.topic, uploaded_end),
-            false => String::new(),
-        };
-        self.swap(newly_tiered_name(id), mark);
-        noted
     }
 
     fn release_if_compared(&mut self, id: TopicPartition, slot: u32) {
