@@ -17,8 +17,9 @@ const WINDOW: Duration = Duration::from_millis(200);
 const PLANNED_PERCENT: u64 = 90;
 /// The load is a moving average over this time, so a burst is noticed within a few milliseconds.
 const LOAD_TIME: Duration = Duration::from_millis(30);
-/// A load above this part of the disk's bytes is written once. Twice, it would leave little room.
-const HEAVY_LOAD_SHARE: u64 = 3;
+/// A load above this part of the disk's bytes is written once. Written twice, it would not fit a
+/// disk that falls to half its rate.
+const HEAVY_LOAD_SHARE: u64 = 4;
 /// How long the rounds of a heavy load gather batches at least.
 const HEAVY_GAP: Duration = Duration::from_millis(12);
 /// Background work always gets this part of the disk's bytes.
@@ -95,7 +96,7 @@ pub struct DiskPace {
 ///
 /// | load | shortage | batches |
 /// |---|---|---|
-/// | above a third of the disk's bytes | bytes | wait for rounds, and are written once |
+/// | above a quarter of the disk's bytes | bytes | wait for rounds, and are written once |
 /// | else, most of the disk's operations | operations | are logged, in as few commits as the disk needs |
 /// | else | nothing | are logged at once |
 #[derive(Debug, Default)]
