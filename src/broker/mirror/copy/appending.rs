@@ -143,7 +143,7 @@ impl MirrorCopier {
             held.retain_mut(|response| {
                 self.append_response(response, &mut allowance, host);
                 if response.runs.is_empty() {
-                    let lane = self.lane(response.lane);
+                    let lane = self.brokers.lane(response.lane);
                     lane.held = (lane.held.0 - 1, lane.held.1 - response.bytes);
                     lane.spare = core::mem::take(&mut response.buffer);
                 }
@@ -152,7 +152,7 @@ impl MirrorCopier {
             self.appends.held[class] = held;
         }
         if self.appends.is_blocked {
-            self.tick_at(self.now.instant.after(POLL));
+            self.due.tick_at(self.now.instant.after(POLL));
         }
     }
 
@@ -202,11 +202,11 @@ impl MirrorCopier {
             self.appends.is_blocked = true;
             return false;
         }
-        if allowance.rate.is_some() && self.waits_until(self.appends.next_paced_at) {
+        if allowance.rate.is_some() && self.due.waits_until(self.now, self.appends.next_paced_at) {
             return false;
         }
         if allowance.bytes == 0 {
-            self.tick_at(self.now.instant);
+            self.due.tick_at(self.now.instant);
         }
         allowance.bytes > 0
     }

@@ -50,42 +50,31 @@ impl MirrorCopier {
         let rereads = |broker: &SourceBroker| {
             REREADS.iter().any(|step| !broker.checks[*step as usize].is_empty())
         };
-        let is_paid = self.brokers.values().any(rereads) && !self.waits_until(paid_at);
+        let is_paid =
+            self.brokers.by_node.values().any(rereads) && !self.due.waits_until(self.now, paid_at);
         let is_free = |step| match step {
             CheckStep::Start | CheckStep::End => true,
             CheckStep::LastBatch => self.comparisons.is_empty(),
             CheckStep::Reread | CheckStep::Prove => self.comparisons.is_empty() && is_paid,
         };
-        let due =
-            self.brokers.iter().filter(|(_, it)| !it.is_checking).filter_map(|(node, broker)| {
+        let prover = self.proof_turn.prover(&self.partitions, self.now.instant);
+        let due = self.brokers.by_node.iter().filter(|(_, it)| !it.is_checking).filter_map(
+            |(node, broker)| {
                 let mut steps =
                     (1..=STEPS.len()).map(|it| STEPS[(broker.last_step + it) % STEPS.len()]);
-                let step = steps.find(|it| self.is_due(broker, *it) && is_free(*it))?;
+                let step = steps.find(|it| broker.is_due(*it, prover) && is_free(*it))?;
                 Some((*node, step, broker.throttled_until))
-            });
+            },
+        );
         for (node, step, not_before) in Vec::from_iter(due) {
             // A partition of an earlier broker may have taken the turn to prove.
-            if self.is_due(&self.brokers[&node], step) && !self.waits_until(not_before) {
+            let prover = self.proof_turn.prover(&self.partitions, self.now.instant);
+            if self.brokers.of(node).is_due(step, prover)
+                && !self.due.waits_until(self.now, not_before)
+            {
                 self.send_check(node, step, share, host);
             }
         }
-    }
-
-    fn is_due(&self, broker: &SourceBroker, step: CheckStep) -> bool {
-        let waiting = &broker.checks[step as usize];
-        !waiting.is_empty()
-            && (step != CheckStep::Prove || self.prover().is_none_or(|id| waiting.contains(&id)))
-    }
-
-    /// The one partition of the next fetch that reads again.
-    fn next_to_reread(&mut self, node: NodeId, step: CheckStep) -> TopicPartition {
-        let prover = self.prover().filter(|_| step == CheckStep::Prove);
-        let broker = self.broker(node);
-        let waiting = &broker.checks[step as usize];
-        let next = || waiting.iter().find(|id| Some(**id) > broker.last_reread).or(waiting.first());
-        let id = prover.or_else(|| next().copied()).expect("the step is due");
-        broker.last_reread = Some(id);
-        id
     }
 
     fn send_check(
@@ -95,7 +84,7 @@ impl MirrorCopier {
         share: &CopyShare,
         host: &mut dyn CopyHost,
     ) {
-        let bytes_max = share.memory_bytes / MEMORY_SHARE / self.brokers.len();
+        let bytes_max = share.memory_bytes / MEMORY_SHARE / self.brokers.by_node.len();
         let bytes_max = bytes_max.clamp(1, WINDOW_BYTES_MAX / 4);
         let (mut asked, mut bytes) = (Vec::new(), 0);
         let limits = |copy: &PartitionCopy| match REREADS.contains(&step) {
@@ -103,13 +92,15 @@ impl MirrorCopier {
             false => probe_limits(copy),
         };
         if REREADS.contains(&step) {
-            let id = self.next_to_reread(node, step);
+            let prover = self.proof_turn.prover(&self.partitions, self.now.instant);
+            let id = self.brokers.of(node).next_to_reread(step, prover);
             if step == CheckStep::Prove && !self.take_proof_turn(id, share, host) {
                 return;
             }
             (asked, bytes) = (vec![id], limits(&self.partitions[&id]).1);
         } else {
-            for id in self.brokers[&node].checks[step as usize].iter().take(PARTITIONS_MAX) {
+            for id in self.brokers.by_node[&node].checks[step as usize].iter().take(PARTITIONS_MAX)
+            {
                 asked.push(*id);
                 bytes += limits(&self.partitions[id]).1;
                 if step == CheckStep::LastBatch && bytes >= bytes_max {
@@ -117,7 +108,7 @@ impl MirrorCopier {
                 }
             }
         }
-        let copies = self.copies(&asked);
+        let copies = requests::asked(&self.partitions, &asked);
         let call = match step {
             CheckStep::Start => requests::list_offsets(&copies, EARLIEST),
             CheckStep::End => requests::list_offsets(&copies, LATEST),
@@ -132,7 +123,7 @@ impl MirrorCopier {
             }
         };
         let is_sent = self.send(CallKind::Check(node), (call, asked), (bytes, Vec::new()), host);
-        let broker = self.broker(node);
+        let broker = self.brokers.of(node);
         (broker.is_checking, broker.last_step) = (is_sent, step as usize);
     }
 
@@ -143,8 +134,8 @@ impl MirrorCopier {
         result: SourceResult,
         host: &mut dyn CopyHost,
     ) {
-        self.broker(node).is_checking = false;
-        let setback = match (&result, STEPS[self.broker(node).last_step]) {
+        self.brokers.of(node).is_checking = false;
+        let setback = match (&result, STEPS[self.brokers.of(node).last_step]) {
             (Err(_), _) => Some(Setback::Unreachable),
             (Ok(frame), CheckStep::LastBatch | CheckStep::Reread | CheckStep::Prove) => {
                 self.probes_answered(call, node, frame.response(), host).err()
@@ -154,7 +145,7 @@ impl MirrorCopier {
         self.retry_unanswered(call, setback.unwrap_or(Setback::Malformed), host);
         if result.is_err() {
             // The other partitions need not wait for timeouts of their own.
-            for id in self.broker(node).checks.clone().into_iter().flatten() {
+            for id in self.brokers.of(node).checks.clone().into_iter().flatten() {
                 self.retry(id, Setback::Unreachable, host);
             }
         }
@@ -170,9 +161,9 @@ impl MirrorCopier {
         let response: ListOffsetsResponse<'_> =
             response.decode().map_err(|_| Setback::Malformed)?;
         let now = self.now.instant;
-        self.broker(node).throttle(now, response.throttle_time_ms);
+        self.brokers.of(node).throttle(now, response.throttle_time_ms);
         for listed in response.topics {
-            let Some(topic) = self.topic_named(listed.name, Uuid::ZERO) else { continue };
+            let Some(topic) = self.names.find(listed.name, Uuid::ZERO) else { continue };
             for found in listed.partitions {
                 let id =
                     TopicPartition { topic, partition: PartitionIndex::new(found.partition_index) };
@@ -256,7 +247,7 @@ impl MirrorCopier {
             Inspection::Compared(BatchComparison::Proof(likeness, proof)) => {
                 let step = self.copy(id).rereader.proof_returned(proof, likeness);
                 if matches!(step, RereadStep::Fetch(_)) {
-                    self.proof_turn = Some((id, now.instant));
+                    self.proof_turn.0 = Some((id, now.instant));
                 }
                 self.reread(id, step, host);
             }
@@ -345,7 +336,7 @@ impl MirrorCopier {
             return Err(Setback::Refused(ErrorCode::ThrottlingQuotaExceeded.code()));
         }
         for fetched in response.responses {
-            let Some(topic) = self.topic_named(fetched.topic, fetched.topic_id) else { continue };
+            let Some(topic) = self.names.find(fetched.topic, fetched.topic_id) else { continue };
             for data in fetched.partitions {
                 let id =
                     TopicPartition { topic, partition: PartitionIndex::new(data.partition_index) };

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::appending::{HeldFetch, HeldRun};
 use super::fetching::LaneName;
 use super::locating::pause_after;
-use super::partition::Setback;
+use super::partition::{PartitionCopy, Setback};
 use super::requests::{self, FETCH_BY_ID, SourceFetchShape};
 use super::{CallKind, CopyHost, FetchClass, MirrorCopier, SourceResult};
 use crate::planted::{Bug, planted};
@@ -32,6 +32,26 @@ pub(super) struct UnconfirmedFetch {
     asks_for_ids: bool,
 }
 
+impl UnconfirmedFetch {
+    /// The question for the source, and the size of its answer.
+    fn call(&self, partitions: &BTreeMap<TopicPartition, PartitionCopy>) -> (Call, usize) {
+        let Self { topics, asks_for_ids, .. } = self;
+        let asked = topics.values().filter_map(|(id, _)| Some((*id, partitions.get(id)?)));
+        let asked = Vec::from_iter(asked);
+        if *asks_for_ids {
+            return (requests::metadata(&asked), 0);
+        }
+        let limits = |id: TopicPartition| {
+            let batch = topics[&id.topic].1.expect("it is the reason for the question");
+            (batch.last_offset(), batch.total_bytes())
+        };
+        let bytes_max = asked.iter().map(|(id, _)| limits(*id).1).sum();
+        let versions = requests::fetch_versions(true);
+        let shape = SourceFetchShape { versions, wait: Duration::ZERO, bytes_max, session: None };
+        (requests::fetch(&asked, shape, &|(id, _)| limits(*id)), bytes_max)
+    }
+}
+
 impl MirrorCopier {
     /// Queues a response for its append, or keeps it back until it is confirmed.
     pub(super) fn hold_or_confirm(&mut self, response: HeldFetch, version: i16) {
@@ -48,42 +68,21 @@ impl MirrorCopier {
         if topics.is_empty() {
             return self.appends.hold(response);
         }
-        let lane = self.lane(response.lane);
+        let lane = self.brokers.lane(response.lane);
         lane.unconfirmed = Some(UnconfirmedFetch { response, topics, asks_for_ids });
     }
 
     pub(super) fn send_confirmation(&mut self, name: LaneName, host: &mut dyn CopyHost) {
-        let throttled_until = self.broker(name.0).throttled_until;
-        if self.waits_until(throttled_until) {
+        let throttled_until = self.brokers.of(name.0).throttled_until;
+        if self.due.waits_until(self.now, throttled_until) {
             return;
         }
-        let (call, bytes_max) = self.confirmation_call(name);
+        let (call, bytes_max) = self.brokers.unconfirmed(name).call(&self.partitions);
         let kind = CallKind::Fetch(name.0, name.1);
         match self.send(kind, (call, Vec::new()), (bytes_max, Vec::new()), host) {
-            true => self.lane(name).is_calling = true,
+            true => self.brokers.lane(name).is_calling = true,
             false => self.end_confirmation(name, &BTreeSet::new(), Setback::Unreachable, host),
         }
-    }
-
-    fn unconfirmed(&self, (node, class): LaneName) -> &UnconfirmedFetch {
-        self.brokers[&node].lanes[class as usize].unconfirmed.as_ref().expect("the lane has one")
-    }
-
-    fn confirmation_call(&self, name: LaneName) -> (Call, usize) {
-        let UnconfirmedFetch { topics, asks_for_ids, .. } = self.unconfirmed(name);
-        let asked = topics.values().filter_map(|(id, _)| Some((*id, self.partitions.get(id)?)));
-        let asked = Vec::from_iter(asked);
-        if *asks_for_ids {
-            return (requests::metadata(&asked), 0);
-        }
-        let limits = |id: TopicPartition| {
-            let batch = topics[&id.topic].1.expect("it is the reason for the question");
-            (batch.last_offset(), batch.total_bytes())
-        };
-        let bytes_max = asked.iter().map(|(id, _)| limits(*id).1).sum();
-        let versions = requests::fetch_versions(true);
-        let shape = SourceFetchShape { versions, wait: Duration::ZERO, bytes_max, session: None };
-        (requests::fetch(&asked, shape, &|(id, _)| limits(*id)), bytes_max)
     }
 
     pub(super) fn confirmation_answered(
@@ -92,17 +91,17 @@ impl MirrorCopier {
         result: SourceResult,
         host: &mut dyn CopyHost,
     ) {
-        self.lane(name).is_calling = false;
+        self.brokers.lane(name).is_calling = false;
         let (confirmed, pause) = match &result {
             Err(_) => (Err(Setback::Unreachable), Duration::ZERO),
-            Ok(frame) if self.unconfirmed(name).asks_for_ids => {
+            Ok(frame) if self.brokers.unconfirmed(name).asks_for_ids => {
                 let pause = pause_after(frame.body.len());
                 (self.topics_with_same_id(name.0, frame.response()).map(Some), pause)
             }
             Ok(frame) => (self.topics_with_same_batch(name, frame.response()), pause_after(0)),
         };
         if name.1 == FetchClass::Live {
-            let (at, lane) = (self.now.instant.after(pause), self.lane(name));
+            let (at, lane) = (self.now.instant.after(pause), self.brokers.lane(name));
             lane.not_before = lane.not_before.max(at);
         }
         match confirmed {
@@ -119,12 +118,12 @@ impl MirrorCopier {
     ) -> Result<BTreeSet<Uuid>, Setback> {
         let response: MetadataResponse<'_> = response.decode().map_err(|_| Setback::Malformed)?;
         let now = self.now.instant;
-        self.broker(node).throttle(now, response.throttle_time_ms);
+        self.brokers.of(node).throttle(now, response.throttle_time_ms);
         let found = response.topics.iter().filter(|topic| topic.error_code == 0);
         let ids = Vec::from_iter(found.map(|topic| topic.topic_id));
         // During an upgrade of the source, only some of its brokers know the ids.
         self.lacks_ids |= ids.contains(&Uuid::ZERO);
-        Ok(ids.iter().filter_map(|id| self.by_source_id.get(id).copied()).collect())
+        Ok(ids.iter().filter_map(|id| self.names.with_source_id(*id)).collect())
     }
 
     /// Returns `None` if the source's quota has withheld the answer, so that the lane asks again.
@@ -139,8 +138,8 @@ impl MirrorCopier {
         }
         let mut confirmed = BTreeSet::new();
         for fetched in response.responses {
-            let Some(topic) = self.topic_named(fetched.topic, Uuid::ZERO) else { continue };
-            let Some(&(id, Some(ours))) = self.unconfirmed(name).topics.get(&topic) else {
+            let Some(topic) = self.names.find(fetched.topic, Uuid::ZERO) else { continue };
+            let Some(&(id, Some(ours))) = self.brokers.unconfirmed(name).topics.get(&topic) else {
                 continue;
             };
             let is_same =
@@ -167,7 +166,7 @@ impl MirrorCopier {
         host: &mut dyn CopyHost,
     ) {
         let UnconfirmedFetch { response, topics, .. } =
-            self.lane(name).unconfirmed.take().expect("the lane has one");
+            self.brokers.lane(name).unconfirmed.take().expect("the lane has one");
         for HeldRun { id, .. } in &response.runs {
             let is_held =
                 self.partitions.get(id).is_some_and(|it| it.held.contains(&response.token));

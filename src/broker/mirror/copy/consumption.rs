@@ -176,7 +176,7 @@ impl MirrorCopier {
             response.decode().map_err(|_| SurveyFailure::Lasting)?;
         check_code(response.error_code)?;
         for listed in response.topics {
-            let Some(topic) = self.topic_named(listed.name, Uuid::ZERO) else { continue };
+            let Some(topic) = self.names.find(listed.name, Uuid::ZERO) else { continue };
             for row in listed.partitions {
                 let id =
                     TopicPartition { topic, partition: PartitionIndex::new(row.partition_index) };
@@ -201,6 +201,6 @@ impl MirrorCopier {
                 _ => self.stop(id, StopCause::Overtaken, host),
             }
         }
-        self.tick_at(self.now.instant);
+        self.due.tick_at(self.now.instant);
     }
 }

@@ -45,41 +45,32 @@ const QUIET_SHARE: usize = 10;
 pub(super) type LaneName = (NodeId, FetchClass);
 
 impl MirrorCopier {
-    pub(super) fn lane(&mut self, (node, class): LaneName) -> &mut FetchLane {
-        &mut self.broker(node).lanes[class as usize]
-    }
-
-    fn lanes(&self) -> impl Iterator<Item = (LaneName, &FetchLane)> {
-        self.brokers.iter().flat_map(|(node, broker)| {
-            [FetchClass::Live, FetchClass::CatchUp]
-                .map(|it| ((*node, it), &broker.lanes[it as usize]))
-        })
-    }
-
     /// Whether the copier could use more memory or a higher rate.
     pub fn is_hungry(&self, now: Instant) -> bool {
-        self.lanes().any(|((_, class), lane)| is_hungry(now, class, lane))
+        self.brokers.lanes().any(|((_, class), lane)| is_hungry(now, class, lane))
     }
 
     /// The memory that responses take, or may take when they arrive.
     pub fn memory_bytes(&self) -> usize {
         let fetches = self.calls.values().filter(|it| matches!(it.kind, CallKind::Fetch(..)));
-        let kept = self.lanes().map(|(_, lane)| lane.held.1 + lane.spare.len());
+        let kept = self.brokers.lanes().map(|(_, lane)| lane.held.1 + lane.spare.len());
         fetches.map(|it| it.bytes_max).chain(kept).sum()
     }
 
     pub(super) fn send_fetches(&mut self, share: &CopyShare, host: &mut dyn CopyHost) {
         let now = self.now.instant;
-        let hungry = self.lanes().filter(|((_, class), lane)| is_hungry(now, *class, lane)).count();
+        let hungry =
+            self.brokers.lanes().filter(|((_, class), lane)| is_hungry(now, *class, lane)).count();
         let is_unused = |it: &FetchLane| {
             it.members.is_empty()
                 && it.peer.is_none()
                 && it.spare.is_empty()
                 && it.unconfirmed.is_none()
         };
-        let free = self.lanes().filter(|(_, it)| !it.is_calling && !is_unused(it)).map(|it| it.0);
+        let free =
+            self.brokers.lanes().filter(|(_, it)| !it.is_calling && !is_unused(it)).map(|it| it.0);
         for name in Vec::from_iter(free) {
-            let (brokers, lane) = (self.brokers.len(), self.lane(name));
+            let (brokers, lane) = (self.brokers.by_node.len(), self.brokers.lane(name));
             let parts = match is_hungry(now, name.1, lane) {
                 true => HUNGRY_SHARE * hungry.max(1),
                 false => QUIET_SHARE * brokers,
@@ -95,7 +86,8 @@ impl MirrorCopier {
                     .terms
                     .bytes_per_second
                     .map_or(room, |it| room.min((it / sharers) as usize));
-                let bytes_max = self.lane(name).window_bytes().min(allowed).max(FETCH_BYTES_MIN);
+                let bytes_max =
+                    self.brokers.lane(name).window_bytes().min(allowed).max(FETCH_BYTES_MIN);
                 self.send_fetch(name, bytes_max, host);
             }
         }
@@ -105,8 +97,10 @@ impl MirrorCopier {
         let overdraft = if name.1 == FetchClass::Live { LIVE_OVERDRAFT } else { Duration::ZERO };
         let paid_at = self.terms.bytes_per_second.map(|rate| self.debt.paid_at(rate, overdraft));
         let paid_at = paid_at.unwrap_or_default().min(self.now.instant.after(DEBT_REVIEW));
-        let at = paid_at.max(self.lane(name).not_before).max(self.broker(name.0).throttled_until);
-        self.waits_until(at)
+        let at = paid_at
+            .max(self.brokers.lane(name).not_before)
+            .max(self.brokers.of(name.0).throttled_until);
+        self.due.waits_until(self.now, at)
     }
 
     fn send_fetch(
@@ -115,7 +109,8 @@ impl MirrorCopier {
         bytes_max: usize,
         host: &mut dyn CopyHost,
     ) {
-        let (mut versions, lane) = (requests::fetch_versions(self.lacks_ids), self.lane(name));
+        let (mut versions, lane) =
+            (requests::fetch_versions(self.lacks_ids), self.brokers.lane(name));
         let known = lane.peer.map(|it| it.1).filter(|it| versions.contains(it));
         versions = known.map_or(versions, |it| it..=it);
         let wait = (WAIT + WAIT_PER_PARTITION * lane.members.len() as u32).min(WAIT_MAX);
@@ -126,16 +121,18 @@ impl MirrorCopier {
         };
         let Some(asked) = asked else { return };
         let (session, each_max) = match class {
-            FetchClass::Live => (Some(&self.brokers[&node].session), WINDOW_BYTES_MAX),
+            FetchClass::Live => (Some(&self.brokers.by_node[&node].session), WINDOW_BYTES_MAX),
             FetchClass::CatchUp => (None, bytes_max),
         };
         let shape = SourceFetchShape { versions, wait, bytes_max, session };
         let call =
-            requests::fetch(&self.copies(&asked), shape, &|(_, copy)| (copy.position, each_max));
+            requests::fetch(&requests::asked(&self.partitions, &asked), shape, &|(_, copy)| {
+                (copy.position, each_max)
+            });
         if class == FetchClass::Live {
-            self.broker(node).session.forgotten.clear();
+            self.brokers.of(node).session.forgotten.clear();
         }
-        let buffer = Some(core::mem::take(&mut self.lane(name).spare))
+        let buffer = Some(core::mem::take(&mut self.brokers.lane(name).spare))
             .filter(|it| it.len() / 2 <= bytes_max);
         match self.send(
             CallKind::Fetch(node, class),
@@ -143,7 +140,7 @@ impl MirrorCopier {
             (bytes_max, buffer.unwrap_or_default()),
             host,
         ) {
-            true => self.lane(name).is_calling = true,
+            true => self.brokers.lane(name).is_calling = true,
             false => self.fail_lane(name, Setback::Unreachable, host),
         }
     }
@@ -151,7 +148,7 @@ impl MirrorCopier {
     /// Checks those of `ids` again that no fetch has covered lately. The first fetch after a check
     /// is always sent, so that a slow link makes progress.
     fn recheck_paused(&mut self, node: NodeId, ids: &mut Vec<TopicPartition>, pause_max: Duration) {
-        let (now, session_at) = (self.now.instant, self.broker(node).session.confirmed_at);
+        let (now, session_at) = (self.now.instant, self.brokers.of(node).session.confirmed_at);
         ids.retain(|id| {
             let copy = self.copy(*id);
             let is_paused = copy
@@ -172,7 +169,7 @@ impl MirrorCopier {
         pause_max: Duration,
     ) -> Option<Vec<TopicPartition>> {
         let now = self.now.instant;
-        let SourceBroker { lanes: [lane, _], session, .. } = self.broker(node);
+        let SourceBroker { lanes: [lane, _], session, .. } = self.brokers.of(node);
         let (changed, session_at) = (core::mem::take(&mut session.changed), session.confirmed_at);
         if is_connected
             && session.epoch > 0
@@ -190,15 +187,17 @@ impl MirrorCopier {
             copy.observe(copy.bounds(session_at));
             copy.is_answered = false;
         }
-        let session = &mut self.broker(node).session;
+        let session = &mut self.brokers.of(node).session;
         (session.epoch, session.is_spoiled) = (0, false);
         session.forgotten.clear();
         Some(all).filter(|it| !it.is_empty())
     }
 
     fn most_starved(&mut self, node: NodeId, pause_max: Duration) -> Option<Vec<TopicPartition>> {
-        let members =
-            self.brokers[&node].lanes[FetchClass::CatchUp as usize].members.iter().map(|it| it.1);
+        let members = self.brokers.by_node[&node].lanes[FetchClass::CatchUp as usize]
+            .members
+            .iter()
+            .map(|it| it.1);
         let behind = members.filter(|id| self.partitions[id].is_behind());
         let mut asked = Vec::from_iter(behind.take(CATCH_UP_PARTITIONS_MAX));
         self.recheck_paused(node, &mut asked, pause_max);
@@ -206,8 +205,8 @@ impl MirrorCopier {
     }
 
     fn fail_lane(&mut self, name: LaneName, setback: Setback, host: &mut dyn CopyHost) {
-        self.lane(name).failed();
-        for (_, id) in self.lane(name).members.clone() {
+        self.brokers.lane(name).failed();
+        for (_, id) in self.brokers.lane(name).members.clone() {
             self.retry(id, setback, host);
         }
     }
@@ -219,7 +218,7 @@ impl MirrorCopier {
     ) -> Result<FetchResponse<'a>, Setback> {
         let response: FetchResponse<'_> = response.decode().map_err(|_| Setback::Malformed)?;
         let now = self.now.instant;
-        self.broker(node).throttle(now, response.throttle_time_ms);
+        self.brokers.of(node).throttle(now, response.throttle_time_ms);
         if response.error_code == 0 {
             Ok(response)
         } else {
@@ -234,7 +233,7 @@ impl MirrorCopier {
         result: SourceResult,
         host: &mut dyn CopyHost,
     ) {
-        let lane = self.lane(name);
+        let lane = self.brokers.lane(name);
         lane.is_calling = false;
         // The source may have restarted between two connections.
         let Some(frame) =
@@ -248,7 +247,7 @@ impl MirrorCopier {
             Err(setback) => return self.fail_lane(name, setback, host),
         };
         self.uncharged_bytes += bytes as u64;
-        let (now, lane) = (self.now.instant, self.lane(name));
+        let (now, lane) = (self.now.instant, self.brokers.lane(name));
         lane.adapt(now, now.since(call.at), call.bytes_max, bytes);
         let crowding = INTERVAL_PER_PARTITION * lane.members.len() as u32;
         if runs.is_empty() {
@@ -275,7 +274,7 @@ impl MirrorCopier {
         let response = self.decode_fetch(node, frame.response())?;
         let (mut runs, mut bytes) = (VecDeque::new(), 0);
         for fetched in response.responses {
-            let Some(topic) = self.topic_named(fetched.topic, fetched.topic_id) else { continue };
+            let Some(topic) = self.names.find(fetched.topic, fetched.topic_id) else { continue };
             for data in fetched.partitions {
                 let id =
                     TopicPartition { topic, partition: PartitionIndex::new(data.partition_index) };
@@ -300,7 +299,7 @@ impl MirrorCopier {
         // Kafka answers a client above its quota without partitions.
         let is_withheld = response.throttle_time_ms > 0 && response.responses.is_empty();
         if class == FetchClass::Live {
-            let session = &mut self.broker(node).session;
+            let session = &mut self.brokers.of(node).session;
             session.answered(response.session_id);
             if !is_withheld {
                 session.confirmed_at = call.at;
@@ -324,7 +323,7 @@ impl MirrorCopier {
         }
         let copy = self.partitions.get_mut(&id).expect("it was asked for");
         let (CopyStage::Fetching(class), Some(broker)) =
-            (copy.stage, self.brokers.get_mut(&copy.leader.0))
+            (copy.stage, self.brokers.by_node.get_mut(&copy.leader.0))
         else {
             unreachable!("{copy:?} is not fetched")
         };

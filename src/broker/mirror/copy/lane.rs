@@ -4,9 +4,11 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::CopiedTopic;
 use super::confirming::UnconfirmedFetch;
-use crate::types::{ConnectionId, Instant, PartitionIndex, TopicPartition, Uuid};
+use super::fetching::LaneName;
+use super::partition::CheckStep;
+use super::{CopiedTopic, FetchClass};
+use crate::types::{ConnectionId, Instant, NodeId, PartitionIndex, TopicPartition, Uuid};
 
 pub(super) const WINDOW_BYTES_MIN: usize = 256 << 10;
 pub(super) const WINDOW_BYTES_MAX: usize = 16 << 20;
@@ -110,7 +112,59 @@ pub(super) fn throttle_end(now: Instant, throttle_time_ms: i32) -> Instant {
     now.after(Duration::from_millis(u64::try_from(throttle_time_ms).unwrap_or(0)).min(THROTTLE_MAX))
 }
 
+/// The brokers of the source that the copier talks to.
+#[derive(Debug, Default)]
+pub(super) struct SourceBrokers {
+    pub(super) by_node: BTreeMap<NodeId, SourceBroker>,
+}
+
+impl SourceBrokers {
+    pub(super) fn of(&mut self, node: NodeId) -> &mut SourceBroker {
+        self.by_node.entry(node).or_default()
+    }
+
+    pub(super) fn lane(&mut self, (node, class): LaneName) -> &mut FetchLane {
+        &mut self.of(node).lanes[class as usize]
+    }
+
+    pub(super) fn lanes(&self) -> impl Iterator<Item = (LaneName, &FetchLane)> {
+        self.by_node.iter().flat_map(|(node, broker)| {
+            [FetchClass::Live, FetchClass::CatchUp]
+                .map(|it| ((*node, it), &broker.lanes[it as usize]))
+        })
+    }
+
+    pub(super) fn unconfirmed(&self, (node, class): LaneName) -> &UnconfirmedFetch {
+        self.by_node[&node].lanes[class as usize].unconfirmed.as_ref().expect("the lane has one")
+    }
+
+    pub(super) fn forget_unused(&mut self, now: Instant) {
+        self.by_node.retain(|_, it| !it.is_forgettable(now));
+    }
+}
+
 impl SourceBroker {
+    /// Whether a partition waits for `step`, and may take it while `prover` has the turn to prove.
+    pub(super) fn is_due(&self, step: CheckStep, prover: Option<TopicPartition>) -> bool {
+        let waiting = &self.checks[step as usize];
+        !waiting.is_empty()
+            && (step != CheckStep::Prove || prover.is_none_or(|id| waiting.contains(&id)))
+    }
+
+    /// The one partition of the next fetch that reads again.
+    pub(super) fn next_to_reread(
+        &mut self,
+        step: CheckStep,
+        prover: Option<TopicPartition>,
+    ) -> TopicPartition {
+        let waiting = &self.checks[step as usize];
+        let next = || waiting.iter().find(|id| Some(**id) > self.last_reread).or(waiting.first());
+        let prover = prover.filter(|_| step == CheckStep::Prove);
+        let id = prover.or_else(|| next().copied()).expect("the step is due");
+        self.last_reread = Some(id);
+        id
+    }
+
     pub(super) fn throttle(&mut self, now: Instant, throttle_time_ms: i32) {
         self.throttled_until = self.throttled_until.max(throttle_end(now, throttle_time_ms));
     }

@@ -51,7 +51,7 @@ impl MirrorCopier {
     pub(super) fn send_metadata(&mut self, host: &mut dyn CopyHost) {
         if self.locator.is_calling
             || self.locator.waiting.is_empty()
-            || self.waits_until(self.locator.not_before)
+            || self.due.waits_until(self.now, self.locator.not_before)
         {
             return;
         }
@@ -60,7 +60,7 @@ impl MirrorCopier {
         locator.address = next % host.addresses().1.max(1);
         let (kind, asked) =
             (CallKind::Locate(locator.address), Vec::from_iter(locator.waiting.iter().copied()));
-        let call = requests::metadata(&self.copies(&asked));
+        let call = requests::metadata(&requests::asked(&self.partitions, &asked));
         self.locator.is_calling = self.send(kind, (call, asked), (0, Vec::new()), host);
     }
 
@@ -95,7 +95,7 @@ impl MirrorCopier {
         for topic in metadata.topics {
             if let Some(id) = topic
                 .name
-                .and_then(|it| self.topic_named(it, Uuid::ZERO))
+                .and_then(|it| self.names.find(it, Uuid::ZERO))
                 .filter(|it| seen.insert(*it))
             {
                 self.topic_located(call, id, (&topic, response.version), host);

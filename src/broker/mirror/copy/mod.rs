@@ -16,6 +16,7 @@ mod host;
 mod lag;
 mod lane;
 mod locating;
+mod names;
 mod pace;
 mod partition;
 mod proof;
@@ -40,22 +41,20 @@ pub use self::host::{
     CallKind, CopiedTopic, CopyHost, CopyTask, CopyTerms, FetchClass, Inspection, LocalLog,
     SourceResult,
 };
-use self::lane::SourceBroker;
+use self::lane::{SourceBroker, SourceBrokers};
 use self::locating::Locator;
+use self::names::TopicNames;
 pub use self::pace::{ByteDebt, CopyShare};
 use self::partition::{CopyStage, Doubt, PartitionCopy, Setback, StartEvidence};
 pub use self::proof::GapProof;
 pub use self::rehearsal::{rehearsal_seeds, rehearse};
-use self::requests::AskedCopy;
-use self::rereading::Rereader;
+use self::rereading::{ProofTurn, Rereader};
 use crate::config::{CopyEnd, MirrorStop, StopCause};
 use crate::controller::MirrorChange;
 use crate::planted::{Bug, planted};
 use crate::protocol::{Call, ErrorCode};
 use crate::store::AppendError;
-use crate::types::{
-    Instant, LeaderEpoch, NodeId, Now, Offset, PartitionIndex, TopicPartition, Uuid,
-};
+use crate::types::{Instant, LeaderEpoch, Now, Offset, PartitionIndex, TopicPartition, Uuid};
 
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
@@ -84,20 +83,17 @@ pub struct MirrorCopier {
     now: Now,
     terms: CopyTerms,
     partitions: BTreeMap<TopicPartition, PartitionCopy>,
-    /// The local ids of the topics, by their names and by their ids at the source.
-    by_name: BTreeMap<Arc<str>, Uuid>,
-    by_source_id: BTreeMap<Uuid, Uuid>,
+    names: TopicNames,
     /// Set once a topic had no id. All fetches then name their topics.
     lacks_ids: bool,
     timers: BTreeSet<(Instant, TopicPartition)>,
     locator: Locator,
     survey: ConsumptionSurvey,
-    brokers: BTreeMap<NodeId, SourceBroker>,
+    brokers: SourceBrokers,
     calls: BTreeMap<u64, CopierCall>,
     /// The tokens of comparisons, each of which holds a batch of the source.
     comparisons: BTreeSet<u64>,
-    /// The partition that has the turn to prove, and when its proof last made progress.
-    proof_turn: Option<(TopicPartition, Instant)>,
+    proof_turn: ProofTurn,
     appends: AppendQueue,
     /// The broker's debt as of the last exchange, plus an estimate for the time since.
     debt: ByteDebt,
@@ -105,7 +101,26 @@ pub struct MirrorCopier {
     uncharged_bytes: u64,
     unshared_bytes: u64,
     copied_bytes: BTreeMap<Arc<str>, u64>,
-    due: Option<Instant>,
+    due: Wakeup,
+}
+
+/// The time of the copier's next tick.
+#[derive(Debug, Default)]
+struct Wakeup(Option<Instant>);
+
+impl Wakeup {
+    fn tick_at(&mut self, at: Instant) {
+        self.0 = Some(self.0.map_or(at, |due| due.min(at)));
+    }
+
+    /// Whether `at` is still to come, in which case a tick follows then.
+    fn waits_until(&mut self, now: Now, at: Instant) -> bool {
+        let waits = at > now.instant;
+        if waits {
+            self.tick_at(at);
+        }
+        waits
+    }
 }
 
 impl MirrorCopier {
@@ -114,22 +129,21 @@ impl MirrorCopier {
             now,
             terms,
             partitions: BTreeMap::new(),
-            by_name: BTreeMap::new(),
-            by_source_id: BTreeMap::new(),
+            names: TopicNames::default(),
             lacks_ids: false,
             timers: BTreeSet::new(),
             locator: Locator::default(),
             survey: ConsumptionSurvey::default(),
-            brokers: BTreeMap::new(),
+            brokers: SourceBrokers::default(),
             calls: BTreeMap::new(),
             comparisons: BTreeSet::new(),
-            proof_turn: None,
+            proof_turn: ProofTurn::default(),
             appends: AppendQueue::default(),
             debt: ByteDebt::new(now.instant),
             uncharged_bytes: 0,
             unshared_bytes: 0,
             copied_bytes: BTreeMap::new(),
-            due: None,
+            due: Wakeup::default(),
         }
     }
 
@@ -151,8 +165,7 @@ impl MirrorCopier {
             self.keep_only(id.topic, &|_| false);
         }
         let copy = self.partitions.entry(id).or_insert_with(|| {
-            self.by_name.insert(topic.name.clone(), id.topic);
-            self.by_source_id.insert(topic.source_id, id.topic);
+            self.names.add(topic, id.topic);
             PartitionCopy::new(now.instant, topic.clone())
         });
         copy.topic = topic.clone();
@@ -184,12 +197,7 @@ impl MirrorCopier {
             return;
         };
         // A recopy's new topic may have taken the entries already.
-        if self.by_name.get(&dropped.name) == Some(&topic) {
-            self.by_name.remove(&dropped.name);
-        }
-        if self.by_source_id.get(&dropped.source_id) == Some(&topic) {
-            self.by_source_id.remove(&dropped.source_id);
-        }
+        self.names.remove(&dropped, topic);
     }
 
     pub fn has_partitions(&self) -> bool {
@@ -197,16 +205,16 @@ impl MirrorCopier {
     }
 
     pub fn deadline(&self) -> Option<Instant> {
-        self.due
+        self.due.0
     }
 
     /// Commits have no event, so a copier that waits for one looks in every turn.
     pub fn wants_tick(&self, now: Instant) -> bool {
-        self.due.is_some_and(|it| it <= now) || self.appends.is_blocked
+        self.due.0.is_some_and(|it| it <= now) || self.appends.is_blocked
     }
 
     pub fn tick(&mut self, now: Now, share: &CopyShare, host: &mut dyn CopyHost) {
-        (self.now, self.due) = (now, None);
+        (self.now, self.due.0) = (now, None);
         let bytes = core::mem::take(&mut self.uncharged_bytes);
         if let Some(rate) = self.terms.bytes_per_second {
             self.debt.charge(now.instant, rate, bytes * share.shards);
@@ -220,13 +228,13 @@ impl MirrorCopier {
             self.set_timer(id, None);
             self.visit(id, host);
         }
-        self.brokers.retain(|_, it| !it.is_forgettable(now.instant));
+        self.brokers.forget_unused(now.instant);
         self.send_fetches(share, host);
         self.send_checks(share, host);
         self.send_metadata(host);
         self.send_survey(host);
         if let Some(&(at, _)) = self.timers.first() {
-            self.tick_at(at);
+            self.due.tick_at(at);
         }
     }
 
@@ -261,7 +269,9 @@ impl MirrorCopier {
             CallKind::Locate(address) => self.metadata_answered(&call, address, result, host),
             CallKind::Check(node) => self.check_answered(&call, node, result, host),
             CallKind::Survey(node) => self.survey_answered(node, result, host),
-            CallKind::Fetch(node, class) if self.lane((node, class)).unconfirmed.is_some() => {
+            CallKind::Fetch(node, class)
+                if self.brokers.lane((node, class)).unconfirmed.is_some() =>
+            {
                 self.confirmation_answered((node, class), result, host)
             }
             CallKind::Fetch(node, class) => self.fetch_answered(&call, (node, class), result, host),
@@ -269,42 +279,11 @@ impl MirrorCopier {
     }
 
     fn begin_input(&mut self, now: Now) {
-        (self.now, self.due) = (now, Some(now.instant));
-    }
-
-    fn tick_at(&mut self, at: Instant) {
-        self.due = Some(self.due.map_or(at, |due| due.min(at)));
-    }
-
-    /// Whether `at` is still to come, in which case a tick follows then.
-    fn waits_until(&mut self, at: Instant) -> bool {
-        let waits = at > self.now.instant;
-        if waits {
-            self.tick_at(at);
-        }
-        waits
+        (self.now, self.due.0) = (now, Some(now.instant));
     }
 
     fn copy(&mut self, id: TopicPartition) -> &mut PartitionCopy {
         self.partitions.get_mut(&id).expect("a dropped partition has left all sets")
-    }
-
-    fn broker(&mut self, node: NodeId) -> &mut SourceBroker {
-        self.brokers.entry(node).or_default()
-    }
-
-    fn copies(&self, ids: &[TopicPartition]) -> Vec<AskedCopy<'_>> {
-        ids.iter().map(|id| (*id, &self.partitions[id])).collect()
-    }
-
-    /// The local id of a topic that a response names in either way.
-    fn topic_named(&self, name: &str, source_id: Uuid) -> Option<Uuid> {
-        if source_id == Uuid::ZERO {
-            self.by_name.get(name)
-        } else {
-            self.by_source_id.get(&source_id)
-        }
-        .copied()
     }
 
     fn is_awaiting(&self, id: TopicPartition, token: u64) -> bool {
@@ -322,7 +301,7 @@ impl MirrorCopier {
         let Some(token) = host.call(kind, call, buffer) else {
             let setback = Setback::Refused(ErrorCode::LeaderNotAvailable.code());
             asked.into_iter().for_each(|id| self.retry(id, setback, host));
-            self.tick_at(self.now.instant.after(BACKOFF_MIN));
+            self.due.tick_at(self.now.instant.after(BACKOFF_MIN));
             return false;
         };
         asked.iter().for_each(|id| self.copy(*id).awaited = token);
@@ -354,15 +333,10 @@ impl MirrorCopier {
             CopyStage::Locating => set(&mut self.locator.waiting, id, is_listed),
             CopyStage::Surveying => self.survey.set_listed(id, is_listed),
             CopyStage::Checking(step) => {
-                set(
-                    &mut self.brokers.entry(copy.leader.0).or_default().checks[step as usize],
-                    id,
-                    is_listed,
-                );
+                set(&mut self.brokers.of(copy.leader.0).checks[step as usize], id, is_listed);
             }
             CopyStage::Fetching(class) => {
-                let SourceBroker { lanes, session, .. } =
-                    self.brokers.entry(copy.leader.0).or_default();
+                let SourceBroker { lanes, session, .. } = self.brokers.of(copy.leader.0);
                 set(&mut lanes[class as usize].members, (copy.served, id), is_listed);
                 copy.observe(copy.bounds(session.confirmed_at));
                 match class {

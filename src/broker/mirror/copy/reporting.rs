@@ -33,7 +33,8 @@ impl MirrorCopier {
                 _ => {}
             }
             let Some((log, newest)) = log_of(*id) else { continue };
-            let session_at = self.brokers.get(&copy.leader.0).map(|it| it.session.confirmed_at);
+            let session_at =
+                self.brokers.by_node.get(&copy.leader.0).map(|it| it.session.confirmed_at);
             let source = copy.bounds(session_at.unwrap_or_default());
             let is_checked = matches!(copy.stage, CopyStage::Fetching(_));
             let lag = match source.filter(|it| is_checked && it.end <= log.high_watermark) {

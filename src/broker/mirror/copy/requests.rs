@@ -2,6 +2,7 @@
 
 use core::ops::{Range, RangeInclusive};
 use core::time::Duration;
+use std::collections::BTreeMap;
 
 use super::lane::SourceSession;
 use super::partition::PartitionCopy;
@@ -116,4 +117,11 @@ pub(super) fn fetch(
         ..Default::default()
     };
     Call::new(shape.versions, &request)
+}
+
+pub(super) fn asked<'a>(
+    partitions: &'a BTreeMap<TopicPartition, PartitionCopy>,
+    ids: &[TopicPartition],
+) -> Vec<AskedCopy<'a>> {
+    ids.iter().map(|id| (*id, &partitions[id])).collect()
 }

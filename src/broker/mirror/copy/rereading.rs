@@ -8,14 +8,15 @@
 
 use core::ops::Range;
 use core::time::Duration;
+use std::collections::BTreeMap;
 
 use super::batches::{BatchQuestion, Likeness, SourceBatches, intact_slice, valid_offset};
-use super::partition::{CheckStep, CopyStage, Setback};
+use super::partition::{CheckStep, CopyStage, PartitionCopy, Setback};
 use super::proof::{GapProof, ProofPhase};
 use super::{CopyHost, CopyShare, LocalLog, MirrorCopier};
 use crate::config::StopCause;
 use crate::record::BatchHeader;
-use crate::types::{NodeId, Offset, TopicPartition};
+use crate::types::{Instant, NodeId, Offset, TopicPartition};
 
 /// The offsets in the first window of a search.
 const FIRST_WINDOW: i64 = 64;
@@ -238,19 +239,29 @@ impl Rereader {
     }
 }
 
-impl MirrorCopier {
-    /// The partition that has the turn to prove, unless it has finished or stalled.
-    pub(super) fn prover(&self) -> Option<TopicPartition> {
-        let (id, read_at) = self.proof_turn?;
-        let copy = self.partitions.get(&id).filter(|copy| copy.rereader.is_proving())?;
+/// The partition that has the turn to prove, and when its proof last made progress.
+#[derive(Debug, Default)]
+pub(super) struct ProofTurn(pub(super) Option<(TopicPartition, Instant)>);
+
+impl ProofTurn {
+    /// The partition that has the turn, unless it has finished or stalled.
+    pub(super) fn prover(
+        &self,
+        partitions: &BTreeMap<TopicPartition, PartitionCopy>,
+        now: Instant,
+    ) -> Option<TopicPartition> {
+        let (id, read_at) = self.0?;
+        let copy = partitions.get(&id).filter(|copy| copy.rereader.is_proving())?;
         let keeps_turn = match copy.stage {
             CopyStage::Checking(CheckStep::Prove) | CopyStage::Comparing => true,
             CopyStage::Stopping(_) => false,
-            _ => self.now.instant.since(read_at) < TURN_PATIENCE,
+            _ => now.since(read_at) < TURN_PATIENCE,
         };
         keeps_turn.then_some(id)
     }
+}
 
+impl MirrorCopier {
     /// Gives `id` the turn and begins its proof, unless that runs. Returns `false` if the partition
     /// has to be checked again.
     pub(super) fn take_proof_turn(
@@ -262,7 +273,7 @@ impl MirrorCopier {
         if self.copy(id).rereader.proof.is_some() {
             return true;
         }
-        let before = self.proof_turn.replace((id, self.now.instant));
+        let before = self.proof_turn.0.replace((id, self.now.instant));
         if let Some(stalled) = before.and_then(|turn| self.partitions.get_mut(&turn.0)) {
             stalled.rereader.proof.take_if(|proof| proof.phase != ProofPhase::Proven);
         }

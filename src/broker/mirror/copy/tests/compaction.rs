@@ -75,6 +75,16 @@ impl CopyRehearsal {
         );
     }
 
+    fn goes_on_or_stops(&mut self, goes_on: bool, case: &str) {
+        let before = self.host.logs.clone();
+        self.pass(if goes_on { 10 } else { 45 });
+        assert_eq!(self.stop(), (!goes_on).then_some(StopCause::Compacted), "{case}");
+        match goes_on {
+            true => self.catches_up_within(0),
+            false => assert_eq!(self.host.logs, before, "{case}"),
+        }
+    }
+
     fn run_until_proven(&mut self) {
         for _ in 0..10_000 {
             if self.copier.partitions.values().any(|copy| copy.rereader.has_proven_gaps()) {
@@ -107,9 +117,8 @@ fn a_removed_value_needs_a_later_committed_record_of_its_key() {
         ("replaced before its commit", "1a a 1+ z", "_ a _ z _ b", true),
         ("later than a committed record", "1a a 1+ z", "_ _ _ z _ b", false),
     ] {
-        println!("{case}");
         let mut it = lagging(1, &log_from(ours), &log_from(theirs));
-        if goes_on { it.catches_up_within(10) } else { it.stops_unchanged(StopCause::Compacted) }
+        it.goes_on_or_stops(goes_on, case);
     }
 }
 
@@ -124,12 +133,11 @@ fn a_transaction_that_is_open_at_the_gap_needs_a_record_at_the_source() {
         ("only an earlier one is kept", "y 1b 1+ 1a z", "y 1b 1+ _ z _ a", false),
         ("below the log start", "1a y z", "1a y z _ b", false),
     ] {
-        println!("{case}");
         let [ours, theirs] =
             [ours, theirs].map(|words| ModelLog { start: Offset::new(1), ..log_from(words) });
         let mut it = lagging(1, &ours, &theirs);
         it.host.open_transactions = 1;
-        if goes_on { it.catches_up_within(10) } else { it.stops_unchanged(StopCause::Compacted) }
+        it.goes_on_or_stops(goes_on, case);
     }
 }
 
@@ -141,15 +149,14 @@ fn a_later_compaction_matters_only_if_it_removes_a_tombstone_or_a_marker() {
         ("a marker", "_ b 1c 1+ z _ y a B _ _ a a", 2, 13),
         ("a tombstone", "_ _ 1c 1+ z _ y a _ 2d 2+ a a", 2, 8),
     ] {
-        println!("{case}");
         let theirs = log_from("_ b 1c 1+ z _ y a B 2d 2+ a a");
         let mut it = lagging(1, &log_from("a b 1c 1+ z"), &theirs);
         it.run_until_proven();
         it.source.logs[0] = log_from(later);
         it.pass(20);
         let stop = (end < 13).then_some(StopCause::Compacted);
-        assert_eq!((it.stop(), it.host.logs[0].end().get()), (stop, end));
-        assert_eq!(it.host.warnings, proofs + usize::from(stop.is_some()));
+        assert_eq!((it.stop(), it.host.logs[0].end().get()), (stop, end), "{case}");
+        assert_eq!(it.host.warnings, proofs + usize::from(stop.is_some()), "{case}");
     }
 }
 
@@ -192,10 +199,16 @@ fn partitions_take_turns_and_one_that_cannot_prove_holds_up_no_other() {
     let (ours, theirs) = (log_from("a z"), log_from("_ z _ a y"));
     lagging(5, &ours, &theirs).catches_up_within(10);
     let mut it = lagging(2, &ours, &theirs);
-    while it.copier.prover().is_none() {
+    while it.copier.proof_turn.prover(&it.copier.partitions, it.copier.now.instant).is_none() {
         it.run(Duration::from_millis(10), &mut |_, _| ());
     }
-    let stalled = it.copier.prover().unwrap().partition.get() as usize;
+    let stalled = it
+        .copier
+        .proof_turn
+        .prover(&it.copier.partitions, it.copier.now.instant)
+        .unwrap()
+        .partition
+        .get() as usize;
     it.source.logs[stalled].batches[1].1[65] ^= 1;
     it.pass(80);
     assert_eq!(it.host.logs[1 - stalled].end(), theirs.end());
