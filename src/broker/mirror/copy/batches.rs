@@ -97,6 +97,21 @@ pub(super) fn intact_slice(batches: &[u8], bytes_max: usize) -> Option<(usize, B
     slice
 }
 
+/// The first batches of a fetch from `position` whose offsets are plausible, by the rule of
+/// [`Continuation`]: they ascend, and one after a gap ends at the high watermark at the latest.
+pub(super) fn plausible_slice(records: &[u8], position: Offset, high_watermark: Offset) -> &[u8] {
+    let (mut batches, mut bytes, mut end) = (Batches::new(records), 0, None);
+    while let Some(batch) = batches.next() {
+        let (base, next) = (batch.header().base_offset, batch.header().next_offset());
+        let follows_gap = base > end.unwrap_or(position).max(position);
+        if Some(base) < end || (follows_gap && next > high_watermark) {
+            break;
+        }
+        (bytes, end) = (batches.position(), Some(next));
+    }
+    &records[..bytes]
+}
+
 /// Whether the source still has the last copied batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Likeness {

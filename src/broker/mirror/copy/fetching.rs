@@ -329,9 +329,7 @@ impl MirrorCopier {
         };
         copy.observe(copy.bounds(broker.session.confirmed_at));
         let records = data.records.map_or(&[][..], |it| it.bytes());
-        // A new topic begins at offset 0, so a log start that has not fallen back shows the old one.
-        let has_kept_start =
-            copy.source.is_some_and(|it| data.log_start_offset >= it.start.get().max(1));
+        let log_start = data.log_start_offset;
         let (fit, next) = take_offsets(copy, (self.now, call.at), data, is_first)?;
         if class == FetchClass::CatchUp || !fit.is_empty() {
             copy.awaited = 0;
@@ -352,8 +350,9 @@ impl MirrorCopier {
             broker.session.changed.insert(id);
         }
         let (first, mut begins_at) = (BatchHeader::decode(&records[fit.start..]).ok(), None);
-        let earlier_batch =
-            core::mem::replace(&mut copy.source_batch, first).filter(|_| !has_kept_start);
+        // A batch that the source has deleted since can confirm nothing.
+        let earlier_batch = core::mem::replace(&mut copy.source_batch, first)
+            .filter(|batch| batch.last_offset().get() >= log_start);
         if core::mem::take(&mut copy.is_blank) {
             // The skipped offsets may have ended the transactions of a log that has had records.
             begins_at = first

@@ -88,6 +88,11 @@ impl GapProof {
     /// The records before the source's start need no proof, since the copy deletes them too.
     pub(super) fn follow_start(&mut self, start: Offset) {
         self.shared.start = self.shared.start.max(start).min(self.shared.end);
+        if self.phase == ProofPhase::Comparing && self.position < self.shared.start {
+            // All that was collected lies before the start, and the skipped batches may have settled it.
+            self.kept_transactions.clear();
+            self.removed.restart_pass();
+        }
         self.position = self.position.max(self.shared.start);
         self.advance();
     }

@@ -49,6 +49,11 @@ impl RemovedValues {
         self.values.is_empty()
     }
 
+    pub(super) fn restart_pass(&mut self) {
+        self.values.clear();
+        self.uncommitted.clear();
+    }
+
     /// Ends a pass that has left no value. Returns `false` if it had the last keys.
     pub(super) fn begin_next_pass(&mut self) -> bool {
         assert!(self.is_empty(), "a pass ends when each value is replaced");

@@ -10,7 +10,9 @@ use core::ops::Range;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use super::batches::{BatchQuestion, Likeness, SourceBatches, intact_slice, valid_offset};
+use super::batches::{
+    BatchQuestion, Likeness, SourceBatches, intact_slice, plausible_slice, valid_offset,
+};
 use super::partition::{CheckStep, CopyStage, PartitionCopy, Setback};
 use super::proof::{GapProof, ProofPhase};
 use super::{CopyHost, CopyShare, LocalLog, MirrorCopier};
@@ -134,7 +136,8 @@ impl Rereader {
         let is_new = |last: &BatchHeader| {
             valid_offset(last.next_offset().get()).is_some_and(|end| end > position)
         };
-        let batches = match intact_slice(records, usize::MAX).filter(|slice| is_new(&slice.1)) {
+        let plausible = plausible_slice(records, position, high_watermark);
+        let batches = match intact_slice(plausible, usize::MAX).filter(|slice| is_new(&slice.1)) {
             Some((bytes, _)) => &records[..bytes],
             None if records.is_empty() && may_be_empty => records,
             None => return RereadStep::Retry(Setback::Malformed),

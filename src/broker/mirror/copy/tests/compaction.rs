@@ -222,3 +222,36 @@ fn a_merged_batch_with_a_gap_is_proven_like_any_other() {
     lagging(1, &log_from("a z"), &log_from("_ zB_ a")).catches_up_within(10);
     lagging(1, &log_from("a z"), &log_from("_ zb_ y")).stops_unchanged(StopCause::Compacted);
 }
+
+fn bytes_of(words: &str) -> Vec<u8> {
+    log_from(words).batches.into_iter().flat_map(|(_, bytes)| bytes).collect()
+}
+
+#[test]
+fn a_batch_with_a_damaged_offset_is_not_read_as_proof() {
+    use super::super::batches::plausible_slice;
+    let (sound, first) = (bytes_of("a _ b c"), bytes_of("a").len());
+    let plausible = |bytes: &[u8]| plausible_slice(bytes, Offset::ZERO, Offset::new(4)).len();
+    assert_eq!(plausible(&sound), sound.len());
+    for base in [0, 1_i64 << 40] {
+        let mut damaged = sound.clone();
+        damaged[first..][..8].copy_from_slice(&base.to_be_bytes());
+        assert_eq!(plausible(&damaged), first, "at {base}");
+    }
+}
+
+#[test]
+fn values_before_a_start_that_moves_during_the_comparison_need_no_successor() {
+    use super::super::proof::{GapProof, ProofPhase};
+    let mut it = lagging(1, &log_from("k x k z"), &log_from("_ x k z _ b"));
+    let id = *it.copier.partitions.keys().next().unwrap();
+    let log = it.host.log(id).unwrap();
+    let mut proof = GapProof::new(&log, Offset::ZERO..Offset::new(6), 1 << 20, 1 << 20);
+    proof.read(&[], &bytes_of("_ _ _ _ _ b")).unwrap();
+    proof.read(&bytes_of("k x"), &bytes_of("_ x")).unwrap();
+    assert_eq!((proof.phase, proof.position().get()), (ProofPhase::Comparing, 2));
+    proof.follow_start(Offset::new(3));
+    proof.read(&bytes_of("_ _ _ z"), &bytes_of("_ _ _ z")).unwrap();
+    assert_eq!(proof.phase, ProofPhase::Proven);
+    it.catches_up_within(10);
+}

@@ -159,6 +159,14 @@ fn records_of_a_topic_that_is_recreated_and_refilled_between_two_fetches_are_not
 }
 
 #[test]
+fn a_recreated_topic_without_an_id_is_noticed_although_it_is_trimmed() {
+    let mut it = CopyRehearsal::new(7, 1);
+    it.goes_on();
+    it.source.logs[0] = log_of(1, &[&[&b"new"[..]; 3][..]; 4]);
+    it.stops_unchanged(StopCause::Diverged);
+}
+
+#[test]
 fn a_confirmed_catch_up_keeps_half_of_the_rate() {
     for version in [7, 12] {
         let mut it = CopyRehearsal::new(version, 1);
