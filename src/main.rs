@@ -6,6 +6,6 @@ use mimalloc::MiMalloc;
 #[global_allocator]
 static ALLOCATOR: HugePages<MiMalloc> = HugePages(MiMalloc);
 
-fn main() -> std::process::ExitCode {
+fn main() {
     millstream::cli::run()
 }

@@ -58,7 +58,7 @@ mod usage_error;
 mod users;
 mod verify;
 
-use std::process::ExitCode;
+use std::io::Write as _;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
 use clap_complete::CompleteEnv;
@@ -69,7 +69,7 @@ pub use self::failure::CliError;
 use crate::insight::{timestamp, units};
 
 /// Exit code for a check that ran and failed. Codes 1 and 2 mean that the command could not run.
-const REFUTED: u8 = 3;
+const REFUTED: i32 = 3;
 
 /// A Kafka-compatible event broker, and tools for any Kafka cluster
 #[derive(Debug, Parser)]
@@ -125,20 +125,24 @@ enum Command {
     SchemaWorker,
 }
 
-/// Parses the command line and runs the command.
-pub fn run() -> ExitCode {
+/// Parses the command line, runs the command, and ends the process.
+pub fn run() -> ! {
     CompleteEnv::with_factory(CommandLine::command).var(completions::VARIABLE).complete();
     let line = CommandLine::try_parse().unwrap_or_else(|it| usage_error::redacted(it).exit());
-    match execute(line.command) {
+    let code = match execute(line.command) {
         // A closed stdout, as with `| head`, is not a failure.
-        Ok(()) | Err(CliError::OutputClosed) => ExitCode::SUCCESS,
-        Err(CliError::Logged) => ExitCode::FAILURE,
-        Err(CliError::Refuted) => ExitCode::from(REFUTED),
+        Ok(()) | Err(CliError::OutputClosed) => 0,
+        Err(CliError::Logged) => 1,
+        Err(CliError::Refuted) => REFUTED,
         Err(error) => {
             eprintln!("millstream: {error}");
-            ExitCode::FAILURE
+            1
         }
-    }
+    };
+    let _ = std::io::stdout().flush();
+    // Threads may still be in a TLS handshake, so the destructors of C libraries must not run. AWS-LC's
+    // clears the random generator under them, which can abort the process.
+    signal_hook::low_level::exit(code)
 }
 
 /// Runs the command with these arguments on the calling thread, as the simulator does.

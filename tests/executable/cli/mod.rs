@@ -6,6 +6,7 @@ mod bench;
 mod cluster;
 mod compaction;
 mod costs;
+mod exit;
 mod gaps;
 mod groups;
 mod inspect;
