@@ -31,23 +31,24 @@ const IN_COMMIT_PERCENT_MIN: u64 = 80;
 const TRACED: usize = 3;
 
 pub(crate) fn gate_passes() -> bool {
-    let corpus = corpus_passes();
+    let corpus = run_corpus().has_passed();
     let plans = GATE_SEEDS.into_iter().flat_map(|(kind, count)| first_plans(kind, count));
     seeds::run(plans, true).has_passed() && corpus
 }
 
 pub(crate) fn all_pass() -> bool {
     let large = sizes::pass();
-    let corpus = corpus_passes();
+    let corpus = run_corpus();
     let totals = seeds::run(SEEDS.into_iter().flat_map(fixed_plans), true);
     totals.print_counters();
-    let complaints = [missing_counts(&totals), missing_pairs(&totals), unequal_traces()].concat();
+    let complaints =
+        [missing_counts(&totals, &corpus), missing_pairs(&totals), unequal_traces()].concat();
     complaints.iter().for_each(|complaint| println!("{complaint}"));
-    large && corpus && totals.has_passed() && complaints.is_empty()
+    large && corpus.has_passed() && totals.has_passed() && complaints.is_empty()
 }
 
-fn corpus_passes() -> bool {
-    seeds::run(kept_lines(include_str!("corpus.txt")).map(kept_plan), true).has_passed()
+fn run_corpus() -> Totals {
+    seeds::run(kept_lines(include_str!("corpus.txt")).map(kept_plan), true)
 }
 
 fn first_plans(kind: RunKind, count: usize) -> impl Iterator<Item = Plan> {
@@ -63,10 +64,12 @@ fn fixed_plans((kind, count): (RunKind, usize)) -> impl Iterator<Item = Plan> {
     })
 }
 
-fn missing_counts(totals: &Totals) -> Vec<String> {
+/// The corpus keeps seeds for events that are too rare for the fixed ones.
+fn missing_counts(totals: &Totals, corpus: &Totals) -> Vec<String> {
     // A run that ends early checks less, so none is required to.
     let required = totals.counters.iter().filter(|(name, _)| !name.contains("a snapshot could"));
-    let zeros = required.filter(|(_, count)| **count == 0);
+    let zeros =
+        required.filter(|(name, count)| **count + corpus.counters.get(*name).unwrap_or(&0) == 0);
     let mut complaints: Vec<_> = zeros.map(|it| format!("nothing counts as {:?}", it.0)).collect();
     let [cuts, in_commit] =
         ["cuts", "cuts in a commit"].map(|it| *totals.counters.get(it).unwrap_or(&0));
