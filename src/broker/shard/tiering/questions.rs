@@ -199,10 +199,13 @@ impl TieringHost<'_> {
     pub(super) fn locally_answered(&mut self, key: u64, answer: Answer) {
         let Some(id) = self.tiering.questions.get(&key).map(|it| it.id) else { return };
         let Some(slot) = self.served_slot(id) else { return self.refuse(key, AskError::NotHere) };
-        let answer = match answer {
-            Answer::Deleted(Ok(_)) => Answer::Deleted(Ok(self.service.partition(slot).log_start())),
-            Answer::Found(Ok(found)) => return self.locally_found(key, slot, found),
-            other => other,
+        let answer = match (answer, &self.tiering.questions[&key].ask) {
+            // The manifest already had this start. In a new epoch, the leader may not have read it again.
+            (Answer::Deleted(Ok(_)), &Some(TierAsk::Delete(offset))) => {
+                Answer::Deleted(Ok(self.service.partition(slot).log_start().max(offset)))
+            }
+            (Answer::Found(Ok(found)), _) => return self.locally_found(key, slot, found),
+            (other, _) => other,
         };
         self.answer(key, Some(answer));
     }

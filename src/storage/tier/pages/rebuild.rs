@@ -29,7 +29,7 @@ pub(super) fn join(
     // A root that was put back cannot have named the uploads of later leaders. They stay unnamed,
     // so that its next leader adopts them.
     candidates.retain(|it| it.name.leader_epoch <= whole.leader_epoch);
-    // Nor can it have named the uploads after a cut of its own records, whatever their epochs.
+    // Such a root also predates a cut of its own records, so it has not named the uploads after that cut.
     if let Some((cut, _)) = survey.given_up.cut_of(&whole) {
         candidates.retain(|it| it.name.base_offset < cut);
     }
