@@ -10,8 +10,8 @@ use crate::record::{
 use crate::store::COPIED_OFFSETS_BELOW;
 use crate::types::{Offset, Timestamp};
 
-/// Batches with more uncompressed bytes are not compared.
-const COMPARED_BYTES_MAX: usize = 16 << 20;
+/// Batches with more uncompressed bytes are not compared. Compaction has the same limit.
+const COMPARED_BYTES_MAX: usize = 64 << 20;
 /// A few batches of a compacted source can span much of the copy.
 const PROOF_READ_BYTES_MIN: usize = 1 << 20;
 
