@@ -170,8 +170,8 @@ impl LogHistory {
     }
 
     /// Takes the batches below a leader's high watermark as committed.
-    pub(super) fn commit(&mut self, leader: &Partition, elects_uncleanly: bool) {
-        let log = self.versions.entry(elects_uncleanly.then_some(leader.leader_epoch)).or_default();
+    pub(super) fn commit(&mut self, leader: &Partition, version: Option<LeaderEpoch>) {
+        let log = self.versions.entry(version).or_default();
         let (mut end, mut added) = (leader.high_watermark().offset, Vec::new());
         self.high_watermark = self.high_watermark.max(end);
         while end > log.end() {

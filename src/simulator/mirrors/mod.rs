@@ -179,9 +179,14 @@ impl SiteModel {
             self.observe_appends(node, topic, replica, before)?;
         }
         let history = self.logs.entry(replica.id).or_default();
+        let version = |epoch: LeaderEpoch| self.elects_uncleanly.then_some(epoch);
+        if let Some(epoch) = before.led_epoch.filter(|_| !replica.is_leader()) {
+            // The leader may have raised and shown its high watermark earlier in its last turn.
+            history.commit(replica, version(epoch));
+        }
         if replica.is_leader() {
             let reset = history.reset;
-            history.commit(replica, self.elects_uncleanly);
+            history.commit(replica, version(replica.leader_epoch));
             // A new leader's high watermark may still lag.
             if replica.high_watermark().offset == replica.end().offset
                 && let Entry::Occupied(departed) = self.departed.entry(replica.id)
