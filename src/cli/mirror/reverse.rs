@@ -94,6 +94,12 @@ struct ReversalStage {
 }
 
 impl ReversalStage {
+    /// The id of one of [`Self::topics`] at the target.
+    fn id_of(&self, topic: &str) -> &str {
+        let topics = &self.forward.topics;
+        &topics[topics.binary_search_by_key(&topic, |it| &it.name).expect("the target has it")].id
+    }
+
     fn topics(&self, is_wanted: impl Fn(MirrorState, &MirroredTopic) -> bool) -> BTreeSet<String> {
         names(&self.forward, |it| {
             self.at_source.get(&it.name).is_some_and(|state| is_wanted(*state, it))
@@ -446,13 +452,11 @@ impl Reversal<'_> {
         let writable = stage.topics(|state, _| state == MirrorState::Switched);
         let draining = &writable | &stage.topics(|state, _| state == MirrorState::Draining);
         let partitions = self.source_partitions(&(&draining - replaced))?;
-        let ids =
-            BTreeMap::from_iter(stage.forward.topics.iter().map(|it| (it.name.as_str(), &it.id)));
         let source = &mut self.sides.source;
         let marks = |topic: &str| {
             vec![
                 set(TopicMirror::NAME, &scope.name),
-                set(TopicMirror::SOURCE_TOPIC, ids[topic]),
+                set(TopicMirror::SOURCE_TOPIC, stage.id_of(topic)),
                 set(TopicMirror::SINCE, timestamp::now().get()),
                 set(TopicMirror::STATE, MirrorState::Draining.name()),
             ]
@@ -511,7 +515,15 @@ impl Reversal<'_> {
         let continued = &kept - &diverged;
         direction::count_switch(&mut self.sides, &stage.forward, &continued)?;
         let source = &mut self.sides.source;
-        mirrored::set_state(source, &continued, MirrorState::Copying, ChangeMode::Apply)
+        // A copy may have been replaced by `resume --recopy` since its source was closed, and then has
+        // another id. The logs have been compared with that new one.
+        let follows = |topic: &str| {
+            vec![
+                set(TopicMirror::SOURCE_TOPIC, stage.id_of(topic)),
+                set(TopicMirror::STATE, MirrorState::Copying.name()),
+            ]
+        };
+        mirrored::alter_topics(source, &continued, ChangeMode::Apply, follows)
             .map_err(at_source)?;
         let before = mirrored::reread(source, scope)?;
         recopy::replace(source, scope, &before, replaced, limit)?;

@@ -124,6 +124,22 @@ fn reverse_survives_a_crash_at_each_step_and_keeps_the_records_of_the_writable_s
 }
 
 #[test]
+fn reverse_follows_a_copy_that_was_replaced_after_the_source_had_been_closed() {
+    let (mut sites, mut is_replaced) = (Sites::start(), false);
+    sites.crash_at_each_step("mirror reverse m --execute", |sites| {
+        let status = sites.east.command(&["mirror", "status", "m", "--json"]);
+        let is_closed = String::from_utf8_lossy(&finish(status, b"").stdout).contains("\"paused\"");
+        if is_closed && !std::mem::replace(&mut is_replaced, true) {
+            let holder = sites.holder.lock().unwrap().take();
+            run(&sites.west, "mirror resume m --recopy --topics a --execute");
+            *sites.holder.lock().unwrap() = holder;
+        }
+    });
+    assert!(is_replaced);
+    sites.assert_reversed("first\n");
+}
+
+#[test]
 fn a_recopy_survives_a_crash_at_each_step() {
     let (mut sites, mut records) = (Sites::start(), "first\n".to_owned());
     run(&sites.west, "mirror failover m --execute");

@@ -212,6 +212,14 @@ fn review_topic(
             }
         }
         (Some(Draining | Switched), Some(Switched)) => {}
+        // A reverse ends here, and the other site may have replaced its copy since it began. The leaders
+        // check the records of a copy that starts, so another id cannot join two different logs.
+        (Some(Paused), Some(Copying)) if after.contains_key(TopicMirror::SOURCE_TOPIC) => {
+            let mut expected = before.clone();
+            let id = TopicMirror::SOURCE_TOPIC;
+            expected.insert(id.to_owned(), after[id].clone());
+            check_same_copy(&expected, after)?;
+        }
         (Some(Copying | Paused), Some(Copying | Paused | Switching))
         | (Some(Switching), Some(Switching)) => {
             check_same_copy(before, after)?;
