@@ -156,6 +156,16 @@ fn every_setting_of_kafka_is_there_as_kafka_has_it() {
 }
 
 #[test]
+fn the_manual_keeps_each_own_topic_setting_from_mirror_maker() {
+    let page = include_str!("../../../docs/mirroring.md");
+    let (_, list) = page.split_once("config.properties.exclude=").unwrap();
+    let excluded: Vec<&str> = list.split("\n\n").next().unwrap().split([',', ' ']).collect();
+    for Definition { name, .. } in topic_settings().filter(|it| OWN.contains(&it.name)) {
+        assert!(excluded.contains(name), "{name}");
+    }
+}
+
+#[test]
 fn names_are_there_once_and_documented() {
     for resource in ["broker", "topic", "group", "mirror"] {
         let mut names = BTreeSet::new();
