@@ -1,5 +1,6 @@
 //! One budget for each disk, shared by all cores: a core alone sees only its share of a disk.
 
+mod counts;
 mod rates;
 
 use std::sync::{Arc, Mutex};

@@ -4,12 +4,14 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::DiskBudgets;
+use super::counts::follow_counts;
 use crate::config::StorageSettings;
 use crate::observer::Observer;
 use crate::self_test::measure_rates;
@@ -29,7 +31,8 @@ struct StoredRates {
     place: (u64, u64),
 }
 
-/// Returns at once. Each disk gets a thread, so that a hung one delays no other.
+/// Returns at once. Each disk gets a thread, so that a hung one delays no other. That thread then
+/// follows the writes that the device takes.
 pub(crate) fn find_rates(budgets: &DiskBudgets, observer: &Observer) {
     if budgets.fixed == Some(DiskShortage::Nothing) {
         return;
@@ -50,7 +53,12 @@ pub(crate) fn find_rates(budgets: &DiskBudgets, observer: &Observer) {
         paths.dedup_by_key(|(device, _)| *device);
         for (device, path) in paths {
             let budgets = budgets.clone();
-            spawn(move || learn(&budgets, device, &path, &settings));
+            spawn(move || {
+                learn(&budgets, device, &path, &settings);
+                let shared = Arc::downgrade(&budgets.budgets);
+                drop(budgets);
+                follow_counts(&shared, device);
+            });
         }
     });
 }

@@ -72,7 +72,9 @@ pub use self::append::{
 };
 pub use self::copies::COPIED_OFFSETS_BELOW;
 pub use self::directories::{DirectorySpace, RESERVE_PREFIX, RESERVE_SHARDS_MAX};
-pub use self::disk::{DiskBudget, DiskPace, DiskRates, DiskWork, UNKNOWN_DISK};
+pub use self::disk::{
+    DiskBudget, DiskPace, DiskRates, DiskWork, UNKNOWN_DISK, WINDOW as DISK_WINDOW,
+};
 pub use self::figures::StoreFigures;
 pub use self::jobs::compaction::{CompactionLimits, Skip};
 pub use self::jobs::deletion::{DeleteError, Deletion};

@@ -1,19 +1,20 @@
 //! Divides a disk among the shards that write to it. Performs no I/O.
 
+mod overhead;
 mod rates;
 
 use core::num::NonZeroU64;
 use core::time::Duration;
 
+use self::overhead::{Counts, Overhead};
 use self::rates::AssumedRates;
 pub use self::rates::{DiskRates, UNKNOWN_DISK};
 use crate::config::DiskShortage;
 use crate::types::{Instant, ShardId};
 
 /// The time over which the work on a disk is summed.
-const WINDOW: Duration = Duration::from_millis(200);
-/// The part of a disk's rates that the shards plan with. The rest is for what they do not count,
-/// such as index files and directories.
+pub const WINDOW: Duration = Duration::from_millis(200);
+/// The part of a disk's rates that the shards plan with, since their work varies within a window.
 const PLANNED_PERCENT: u64 = 90;
 /// The load is a moving average over this time, so a burst is noticed within a few milliseconds.
 const LOAD_TIME: Duration = Duration::from_millis(30);
@@ -104,6 +105,7 @@ pub struct DiskBudget {
     /// The shortage that the operator has set.
     fixed: Option<DiskShortage>,
     rates: AssumedRates,
+    overhead: Overhead,
     /// The work of each shard in the current window, and its operations a second in the last one.
     shards: Vec<(DiskWork, u64)>,
     window_begun: Option<Instant>,
@@ -137,6 +139,13 @@ impl DiskBudget {
         (self.total.written_bytes, self.total.operations)
     }
 
+    /// Takes the number of writes that the device has completed so far, about once in a [`WINDOW`].
+    /// Without it, an operation counts as one write.
+    pub fn count_device_writes(&mut self, device_writes: u64) {
+        let bytes = self.total.written_bytes + self.total.maintenance_bytes;
+        self.overhead.follow(Counts { device_writes, operations: self.total.operations, bytes });
+    }
+
     /// Takes a shard's work, and returns how it writes from now on.
     pub fn report(&mut self, now: Instant, shard: ShardId, work: &DiskWork) -> DiskPace {
         if self.fixed == Some(DiskShortage::Nothing) {
@@ -162,7 +171,7 @@ impl DiskBudget {
         (self.window_begun, self.writing, self.maintaining) = (Some(now), 0, 0);
         for (window, operations) in &mut self.shards {
             let work = std::mem::take(window);
-            *operations = per_second(work.operations, time);
+            *operations = self.overhead.writes_of(per_second(work.operations, time));
             bytes += work.written_bytes + work.maintenance_bytes;
             // Shards wait at the same time, so their waits do not add up.
             waited = waited.max(work.waited);
@@ -223,7 +232,7 @@ impl DiskBudget {
             gap: if is_heavy && is_loaded { HEAVY_GAP } else { Duration::ZERO },
             wants_few_logs: shortage != DiskShortage::Nothing || now < self.packed_until,
             shares_syncs: false,
-            operations_per_second: NonZeroU64::new(own.max(1)),
+            operations_per_second: NonZeroU64::new(self.overhead.operations_of(own).max(1)),
             background_bytes_per_second: NonZeroU64::new(left(1) / self.writing.max(1)),
             maintenance_bytes_per_second: NonZeroU64::new(maintenance.max(SHARD_FLOOR))
                 .filter(|_| now < self.loaded_until),

@@ -91,6 +91,26 @@ fn the_shards_divide_the_operations_and_one_takes_what_the_others_leave() {
 }
 
 #[test]
+fn the_writes_that_a_file_system_adds_come_out_of_the_operations() {
+    let (mut disk, mut device_writes) = (Disk::known(rates(1000, 3000)), 7_000_000);
+    // Returns the operations that the shard may begin in a second, and the writes in use.
+    let mut run = |taken: DiskRates, writes_per_second: u64| {
+        let mut pace = DiskPace::default();
+        for _ in 0..15 {
+            device_writes += writes_per_second / 5;
+            pace = disk.run(200, 1, 9, taken, 0);
+            disk.budget.count_device_writes(device_writes);
+        }
+        (pace.operations_per_second.unwrap().get(), pace.used.operations_per_second)
+    };
+    let (allowed, used) = run(rates(18, 1400), 2800);
+    assert!((1350..1400).contains(&allowed) && (2700..=2800).contains(&used), "{allowed} {used}");
+    assert_eq!(run(rates(18, 1400), 700), (2700, 1400), "merged writes earn nothing");
+    assert_eq!(run(rates(200, 100), 1500).0, 2700, "the pieces of large writes cost nothing");
+    assert_eq!(run(rates(1, 100), 50_000).0, 900, "another program takes two thirds at most");
+}
+
+#[test]
 fn background_work_gets_what_the_load_leaves_and_no_limit_without_producers() {
     let mut disk = Disk::known(rates(160, 3000));
     let mut left =
