@@ -71,17 +71,14 @@ fn spawn(work: impl FnOnce() + Send + 'static) {
 
 fn learn(budgets: &DiskBudgets, device: u64, path: &Path, settings: &StorageSettings) {
     let given = (settings.disk_bytes_per_second, settings.disk_operations_per_second);
-    if let (Some(bytes_per_second), Some(operations_per_second)) = given {
-        let rates = DiskRates { bytes_per_second, operations_per_second };
-        return budgets.with(device, |it| it.know(rates));
-    }
-    let found =
-        stored_or_measured(path, || budgets.with(device, |it| it.total())).or_else(|problem| {
-            match given {
-                (None, None) => Err(problem),
-                _ => Ok((UNKNOWN_DISK, "set, or else assumed")),
-            }
-        });
+    let found = match given {
+        (Some(_), Some(_)) => Ok((UNKNOWN_DISK, "set")),
+        _ => stored_or_measured(path, || budgets.with(device, |it| it.total())),
+    };
+    let found = found.or_else(|problem| match given {
+        (None, None) => Err(problem),
+        _ => Ok((UNKNOWN_DISK, "set, or else assumed")),
+    });
     let name = path.display();
     match found {
         Ok((found, source)) => {

@@ -54,6 +54,15 @@ fn a_disk_is_measured_once_and_again_if_its_file_is_damaged_or_from_another_plac
 }
 
 #[test]
+fn a_disk_whose_rates_are_set_is_logged_and_not_measured() {
+    let folder = Folder::on_disk();
+    let rates = ["disk.bytes.per.second=70000000", "disk.operations.per.second=2500"];
+    let broker = started(&folder, &["--set", rates[0], "--set", rates[1]]);
+    let line = "takes 70 MB/s and 2500 writes a second, as set\n";
+    eventually(|| broker.last_words() + "\n", |said| said.contains(line));
+}
+
+#[test]
 fn the_admin_port_counts_what_clients_do() {
     let folder = Folder::on_disk();
     let broker = started(&folder, &[]);

@@ -5,8 +5,9 @@
 const PIECE_BYTES: u64 = 128 << 10;
 /// Added to both counts, so that a few writes of another program mean little.
 const NEUTRAL_OPERATIONS: u64 = 32;
-/// More than this is another program's work, which fewer commits would not reduce.
-const PERCENT_MAX: u64 = 300;
+/// A journal adds no more. The device also counts the writes of other programs, which may have
+/// limits of their own.
+const PERCENT_MAX: u64 = 200;
 
 /// Counts since the start.
 #[derive(Clone, Copy, Debug)]

@@ -107,7 +107,7 @@ fn the_writes_that_a_file_system_adds_come_out_of_the_operations() {
     assert!((1350..1400).contains(&allowed) && (2700..=2800).contains(&used), "{allowed} {used}");
     assert_eq!(run(rates(18, 1400), 700), (2700, 1400), "merged writes earn nothing");
     assert_eq!(run(rates(200, 100), 1500).0, 2700, "the pieces of large writes cost nothing");
-    assert_eq!(run(rates(1, 100), 50_000).0, 900, "another program takes two thirds at most");
+    assert_eq!(run(rates(1, 100), 50_000).0, 1350, "other programs take half at most");
 }
 
 #[test]
