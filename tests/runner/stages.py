@@ -110,6 +110,8 @@ LONG = [
         tests/simulate --from 2000000001 --seeds 300
         tests/simulate --from 1000001 --seeds 10000
     """, ("build",), ("planted",)),
+    Stage("election", BACKGROUND, f"ELECTION_EPOCHS=3 {RUST_TESTS} run election --nocapture no_order", ("build",),
+          ("long_simulation",)),
     Stage("replay", FOREGROUND, """
         tests/guest/replay "$MILLSTREAM"
         tests/guest/server "$MILLSTREAM"
@@ -135,7 +137,8 @@ LONG = [
     """, (*INSTALLED, "build"), ("planted", "replay", "production"), root_for=NAMESPACES),
     # It runs alone, because it is a measurement.
     Stage("long_kills", FOREGROUND, 'tests/chaos/figures "$MILLSTREAM" kill --rounds 200', INSTALLED,
-          ("build", "planted", "long_simulation", "replay", "production", "long_chaos"), root_for=NAMESPACES),
+          ("build", "planted", "long_simulation", "election", "replay", "production", "long_chaos"),
+          root_for=NAMESPACES),
 ]
 # Not part of any other run, where a rare old fault would refuse an unrelated change.
 FRESH = Stage("fresh", BACKGROUND, "tests/simulate --fresh --seconds 600")
