@@ -224,7 +224,10 @@ impl Broker {
     }
 
     fn ended(mut self) -> Ended {
-        Ended { code: self.wait().unwrap(), output: self.output.read(), errors: self.errors.read() }
+        let (code, errors) = (self.wait().unwrap(), self.errors.read());
+        // Only a broker that runs for long enough logs the rates that `with_defaults` sets.
+        let lines = errors.split_inclusive('\n').filter(|line| !line.contains("a second, as set"));
+        Ended { code, output: self.output.read(), errors: lines.collect() }
     }
 
     /// Sends a signal and waits for the broker to exit.
