@@ -13,7 +13,7 @@ use crate::state::{Epoch, Leadership, Log, MAJORITY, REPLICAS, Replica, Set, Sta
 pub(crate) enum Guard {
     /// A commit waits until every in-sync replica has the record, in memory at least.
     CommitAwaitsAllMemories,
-    /// It also waits for two of their disks, which are a majority of the replicas.
+    /// A commit also waits for two in-sync disks, which are a majority of the replicas.
     CommitAwaitsDisks,
     /// One disk is enough only after the controller has recorded the leader as the sole writer.
     /// Fencing alone does not make one, or a power cut would leave one node indispensable.
@@ -22,7 +22,7 @@ pub(crate) enum Guard {
     CommitAwaitsJoining,
     /// A disk counts only once it has stored that it is in step with the leader's epoch.
     DiskCountsInStep,
-    /// That epoch never reaches the disk before the records with which its leader began.
+    /// The epoch in step never reaches the disk before the records with which its leader began.
     InStepFollowsRecords,
     /// A replica joins the in-sync set with all committed records on its disk.
     JoinsFromDisk,
@@ -34,9 +34,9 @@ pub(crate) enum Guard {
     UnfinishedStopIsCrash,
     /// An election by logs waits for the reports of a majority.
     ElectionAwaitsMajority,
-    /// It also waits for a replica that may have committed alone.
+    /// That election also waits for a replica that may have committed alone.
     ElectionAwaitsSoleWriter,
-    /// It compares the last epoch in step and then the length, not the last record's epoch.
+    /// That election compares the last epoch in step and then the length, not the last record's epoch.
     ElectionComparesEpochInStep,
     /// A replica that has lost its disk reports nothing until it has been in sync again.
     EmptiedDiskIsNoWitness,
@@ -65,7 +65,7 @@ pub(crate) enum Step {
     Appends,
     Syncs,
     DiscardsLog,
-    /// These three are possible only without their guards.
+    /// This step and the next two are possible only without their guards.
     StoresWatermark,
     StoresEpoch,
     LeavesOldReport,
@@ -388,8 +388,8 @@ impl Model {
         }
     }
 
-    /// What a user would see go wrong. Whoever could be elected counts as elected, so the check
-    /// reaches one epoch further than the steps do.
+    /// Returns the fault that a user would see in this state. The check treats each replica that could
+    /// be elected as the leader, so it reaches one epoch further than the steps do.
     pub(crate) fn fault(&self, state: &State) -> Option<Fault> {
         let record = |at: usize| state.replicas[at].memory.records[self.watched];
         let serves_other = |at: usize| {
