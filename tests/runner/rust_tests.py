@@ -1,16 +1,18 @@
-"""Builds the Rust tests once, and runs their executables without cargo.
+"""Builds and lints the Rust tests and programs once, and runs the tests without cargo.
 
 `cargo test` would wait for the lock that clippy holds, and an ordinary user cannot run root's cargo.
 
-    rust_tests.py build
+    rust_tests.py build [TARGET...]
     rust_tests.py run [--unprivileged] [--except] TARGET,... [ARGUMENT...]
 """
 
 import argparse
+import hashlib
 import json
 import os
 import pwd
 import re
+import shutil
 import subprocess
 import sys
 import time
@@ -19,22 +21,50 @@ from pathlib import Path
 
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", "target")).resolve()
 MESSAGES = TARGET / "stages" / "build.json"
-CARGO_TEST = ["cargo", "test", "--workspace", "--locked", "--features", "millstream-simulation/planted"]
+HERE = Path(__file__).resolve().parent
+CARGO_BUILD = [
+    "cargo", "build", "--config", str(HERE / "optimized.toml"), "--workspace", "--locked", "--all-features",
+    "--message-format=json-render-diagnostics",
+]
 
 
-def build() -> int:
+def compiler() -> Path:
+    """A copy of the script that is named by its content. Cargo notices another name, but not a changed script."""
+    script = HERE / "compiler"
+    copy = TARGET / f"compiler-{hashlib.sha256(script.read_bytes()).hexdigest()[:16]}"
+    return copy if copy.exists() else Path(shutil.copy(script, copy))
+
+
+def build(*selections: Sequence[str]) -> int:
     MESSAGES.parent.mkdir(parents=True, exist_ok=True)
-    command = [*CARGO_TEST, "--no-run", "--message-format=json-render-diagnostics"]
+    environment = os.environ | {
+        "RUSTC_WORKSPACE_WRAPPER": str(compiler()), "CARGO_BUILD_WARNINGS": "deny",
+        # With huge pages, rustc has a fifth of its page faults.
+        "MALLOC_CONF": "thp:always,metadata_thp:always",
+    }
     with open(MESSAGES, "wb") as messages:
-        # The pattern adds the targets that have `test = false`.
-        return subprocess.call(command, stdout=messages) or subprocess.call([*command, "--test", "*"], stdout=messages)
+        return any(subprocess.call([*CARGO_BUILD, *it], stdout=messages, env=environment) for it in selections)
+
+
+def build_all() -> int:
+    programs = TARGET / "optimized"
+    shutil.rmtree(programs, ignore_errors=True)
+    # The pattern adds the targets that have `test = false`.
+    if build(["--all-targets"], ["--test", "*"]):
+        return 1
+    # A plain `cargo build` puts its own programs in these places.
+    programs.mkdir()
+    for name in ("millstream", "examples/simulation"):
+        shutil.copy(TARGET / "debug" / name, programs)
+    return 0
 
 
 def executables() -> dict[str, tuple[str, Path]]:
     """The target's name and the package's folder, by the path of each test executable."""
     return {
         it["executable"]: (it["target"]["name"], Path(it["manifest_path"]).parent)
-        for it in map(json.loads, MESSAGES.read_text().splitlines()) if it.get("executable") and it["profile"]["test"]
+        for it in map(json.loads, MESSAGES.read_text().splitlines())
+        if it.get("executable") and it["profile"]["test"] and it["target"]["kind"] != ["bench"]
     }
 
 
@@ -73,8 +103,8 @@ def run(names: set[str], is_inverted: bool, arguments: Sequence[str]) -> int:
 
 
 def main() -> int:
-    if sys.argv[1:] == ["build"]:
-        return build()
+    if sys.argv[1:2] == ["build"]:
+        return build(*(["--test", name] for name in sys.argv[2:])) if sys.argv[2:] else build_all()
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("command", choices=["run"])
     parser.add_argument("--unprivileged", action="store_true", help="root runs the tests as the user nobody")

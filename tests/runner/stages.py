@@ -24,7 +24,7 @@ ORACLES = (
     "record::kafka::", "schemas::avro::",
 )
 FOREGROUND, BACKGROUND = Lane.FOREGROUND, Lane.BACKGROUND
-INSTALLED, BUILT, RUST = ("release", "install", "install_more"), ("optimized", "build"), ("unit", "process")
+INSTALLED, BUILT, RUST = ("release", "install", "install_more"), ("build",), ("unit", "process")
 # The stages that compile or install in the foreground.
 PREPARED = (*INSTALLED, *BUILT)
 NAMESPACES = "create network namespaces"
@@ -39,13 +39,18 @@ GATE_CLUSTERS = """
     kills partitions power_cuts founding full_disk failed_directory reassignment rolling_restart tiered_storage
     serializers mirror_manual kafka_broker all_transactions
 """
+# The gate runs each Rust test, but the random and exhaustive ones on fewer cases.
+GATE_SIZES = {
+    "PROPTEST_CASES": "64", "PROCESS_KILLS": "15", "QUORUM_SEEDS": "0..50", "GROUPS_SEEDS": "10",
+    "ELECTION_EPOCHS": "1",
+}
 
 # A stage stands after those that it waits for.
 USUAL = [
     # It runs alone, because its tests have stages at idle priority.
     Stage("runner", FOREGROUND, "python3 -B -m unittest discover --start-directory tests/runner", programs=("git",)),
     Stage("format", FOREGROUND, "cargo fmt --all --check", after=("runner",)),
-    Stage("tidy", FOREGROUND, "cargo test --locked --package millstream-tidy", after=("runner",)),
+    Stage("tidy", FOREGROUND, f"{RUST_TESTS} build tidy; {RUST_TESTS} run tidy", after=("runner",)),
     Stage("release", FOREGROUND, 'cargo install --locked --path . --root "$TARGET/install"', after=("tidy",)),
     Stage("lints", FOREGROUND, "tests/lint/run; tests/lint/rejects", after=("tidy",),
           programs=("python3", "shellcheck", "node", "npm", "git")),
@@ -53,7 +58,6 @@ USUAL = [
           root_for="install the clients' packages"),
     Stage("install_more", FOREGROUND, "tests/chaos/install; tests/packaging/install", ("install",)),
     Stage("build", FOREGROUND, f"{RUST_TESTS} build", after=("tidy",)),
-    Stage("optimized", FOREGROUND, "tests/runner/optimize", after=("tidy", "build")),
 
     # They begin after the foreground's builds, which would wait for the locks of an idle cargo.
     Stage("clippy", BACKGROUND, f"""
@@ -64,11 +68,11 @@ USUAL = [
     Stage("some_seeds", BACKGROUND, """
         "$TARGET/optimized/simulation" --gate
         "$TARGET/optimized/simulation" --planted tenth
-    """, ("optimized",), PREPARED),
+    """, BUILT, PREPARED),
     Stage("simulation", BACKGROUND, "tests/simulate --all", after=PREPARED),
     Stage("instructions", BACKGROUND, "tests/instructions/run", after=(*PREPARED, "clippy"), programs=("valgrind",),
           counts_instructions=True),
-    Stage("some_planted", BACKGROUND, '"$TARGET/debug/examples/simulation" --planted tenth', ("build",), ("clippy",)),
+    Stage("some_planted", BACKGROUND, '"$TARGET/optimized/simulation" --planted tenth', BUILT, ("clippy",)),
     Stage("fuzz", BACKGROUND, f"FUZZ_ROUNDS=50000 {RUST_TESTS} run fuzz", ("build",), ("clippy",)),
     Stage("oracles", BACKGROUND, f"{RUST_TESTS} run library {' '.join(ORACLES)}", ("build",), ("clippy", "install"),
           programs=("javac", "mvn")),
@@ -84,7 +88,7 @@ USUAL = [
     # The cases of these stages share one pool, which fills the cores. The gate's few begin beside `process`, which
     # uses little more than one core.
     Stage("some_clients", FOREGROUND, f"tests/clients/run {' '.join(GATE_CLIENTS.split())}",
-          ("optimized", "install"), ("unit",)),
+          (*BUILT, "install"), ("unit",)),
     Stage("some_clusters", FOREGROUND, f"tests/chaos/run {' '.join(GATE_CLUSTERS.split())}", (*BUILT, "install"),
           ("unit",), root_for=NAMESPACES),
     Stage("clients", FOREGROUND, "tests/clients/run", INSTALLED, RUST),
@@ -96,9 +100,9 @@ USUAL = [
     Stage("chaos", FOREGROUND, "tests/chaos/run chaos", (*INSTALLED, "build"), RUST, root_for=NAMESPACES),
 ]
 # These stages of the gate stand for others, which `--all` runs in their place.
-SAMPLES = ("optimized", "some_seeds", "some_clients", "some_clusters")
+SAMPLES = ("some_seeds", "some_clients", "some_clusters")
 GATE = [stage for stage in USUAL if stage.name in (
-    "runner", "format", "tidy", "lints", "install", "build", "clippy", "oracles", "unit", "process", *SAMPLES
+    "runner", "format", "tidy", "lints", "install", "build", "oracles", "unit", "process", *SAMPLES
 )]
 ALL = [stage for stage in USUAL if stage.name not in SAMPLES]
 LONG = [
@@ -152,9 +156,8 @@ def with_needs(names: Sequence[str], known: dict[str, Stage]) -> set[str]:
 
 def with_release(stage: Stage) -> Stage:
     """The stage in a run that has the release binary, which then serves as the broker of all tests."""
-    needs = tuple("release" if it == "optimized" else it for it in stage.needs)
-    # This one needs the simulator of that build, not its broker.
-    return stage if stage.name == "some_seeds" else replace(stage, needs=needs)
+    runs_brokers = stage.name in (*RUST, "some_clients", "some_clusters")
+    return replace(stage, needs=(*stage.needs, "release")) if runs_brokers else stage
 
 
 def selection(arguments: Sequence[str], this: machine.Machine) -> tuple[list[Stage], dict[str, str]]:
@@ -200,8 +203,7 @@ def main(arguments: Sequence[str]) -> int:
     )
     group = GROUPS.get(tuple(arguments))
     if group is GATE:
-        os.environ.setdefault("PROPTEST_CASES", "64")
-        os.environ.setdefault("PROCESS_KILLS", "15")
+        os.environ.update(GATE_SIZES | os.environ)
     # The long run takes hours, so it should show all of its failures.
     run = Run(stages, timings(MANUAL.read_text()), TARGET / "stages", keeps_going=group is LONG)
     if not run.passes():

@@ -151,7 +151,7 @@ class Stages(unittest.TestCase):
         self.assertEqual([it.name for it in selected], ["release", "install", "install_more", "build", "chaos"])
 
     def test_the_release_binary_replaces_the_optimized_one(self) -> None:
-        for arguments, builds in ((["unit"], ["build", "optimized"]), (["release", "unit"], ["release", "build"])):
+        for arguments, builds in ((["unit"], ["build"]), (["release", "unit"], ["release", "build"])):
             selected, _ = stages.selection(arguments, self.ROOT)
             self.assertEqual([it.name for it in selected], [*builds, "unit"])
             self.assertCountEqual(selected[-1].needs, builds)
