@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
@@ -15,10 +15,10 @@ use super::counts::follow_counts;
 use crate::config::StorageSettings;
 use crate::observer::Observer;
 use crate::self_test::measure_rates;
-use crate::store::{DISK_RATES, DiskRates, DiskShortage, UNKNOWN_DISK};
+use crate::store::{DISK_RATES, DISK_WINDOW, DiskRates, DiskShortage, UNKNOWN_DISK};
 
 const TARGET: &str = "millstream::runtime::disks";
-/// Timeout for a core's reply.
+/// The longest wait for the cores.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// The content of [`DISK_RATES`]. Any other content is measured again.
@@ -73,7 +73,10 @@ fn learn(budgets: &DiskBudgets, device: u64, path: &Path, settings: &StorageSett
     let given = (settings.disk_bytes_per_second, settings.disk_operations_per_second);
     let found = match given {
         (Some(_), Some(_)) => Ok((UNKNOWN_DISK, "set")),
-        _ => stored_or_measured(path, || budgets.with(device, |it| it.total())),
+        _ => stored_or_measured(path, || {
+            await_filled_logs(|| budgets.with(device, |it| it.zero_bytes()));
+            measure_rates(path, || budgets.with(device, |it| it.total()))
+        }),
     };
     let found = found.or_else(|problem| match given {
         (None, None) => Err(problem),
@@ -102,10 +105,18 @@ fn learn(budgets: &DiskBudgets, device: u64, path: &Path, settings: &StorageSett
     }
 }
 
-/// `others` returns the bytes and the operations that the broker has written to the disk so far.
+/// Each core fills its first log files at the start. Behind those large writes, a disk that is short
+/// of bytes would seem to take few small ones.
+fn await_filled_logs(zero_bytes: impl Fn() -> u64) {
+    let (begun, mut before) = (Instant::now(), None);
+    while before.replace(zero_bytes()) != before && begun.elapsed() < PATIENCE {
+        thread::sleep(DISK_WINDOW);
+    }
+}
+
 fn stored_or_measured(
     directory: &Path,
-    others: impl Fn() -> (u64, u64),
+    measure: impl FnOnce() -> Result<DiskRates, String>,
 ) -> Result<(DiskRates, &'static str), String> {
     let inode = fs::metadata(directory).map_err(|it| it.to_string())?.ino();
     let blocks = rustix::fs::statvfs(directory).map_err(|it| it.to_string())?.f_blocks;
@@ -118,7 +129,7 @@ fn stored_or_measured(
         let rates = DiskRates { bytes_per_second, operations_per_second };
         return Ok((rates, "measured at an earlier start"));
     }
-    let rates = measure_rates(directory, others)?;
+    let rates = measure()?;
     let DiskRates { bytes_per_second, operations_per_second } = rates;
     let stored = StoredRates { bytes_per_second, operations_per_second, place };
     match fs::write(path, serde_json::to_vec(&stored).expect("numbers")) {

@@ -39,6 +39,8 @@ pub struct DiskWork {
     pub(super) operations: u64,
     /// The bytes that the disk has taken for logs and segments.
     pub(super) written_bytes: u64,
+    /// The part of them that fills new log files.
+    pub(super) zero_bytes: u64,
     pub(super) appended_bytes: u64,
     /// The cost of the requests of compaction, scrubbing and moves.
     pub(super) maintenance_bytes: u64,
@@ -58,6 +60,7 @@ impl DiskWork {
     fn add(&mut self, other: &Self) {
         self.operations += other.operations;
         self.written_bytes += other.written_bytes;
+        self.zero_bytes += other.zero_bytes;
         self.appended_bytes += other.appended_bytes;
         self.maintenance_bytes += other.maintenance_bytes;
         self.holds_maintenance |= other.holds_maintenance;
@@ -137,6 +140,11 @@ impl DiskBudget {
     /// The bytes and the operations of all shards so far. A measurement counts them as its own.
     pub fn total(&self) -> (u64, u64) {
         (self.total.written_bytes, self.total.operations)
+    }
+
+    /// The bytes with which all shards have filled new log files so far.
+    pub fn zero_bytes(&self) -> u64 {
+        self.total.zero_bytes
     }
 
     /// Takes the number of writes that the device has completed so far, about once in a [`WINDOW`].

@@ -26,6 +26,17 @@ pub struct DiskRates {
     pub operations_per_second: u64,
 }
 
+impl DiskRates {
+    /// Three parts of these rates, and one of `other`.
+    fn mixed_with(self, other: Self) -> Self {
+        Self {
+            bytes_per_second: (3 * self.bytes_per_second + other.bytes_per_second) / 4,
+            operations_per_second: (3 * self.operations_per_second + other.operations_per_second)
+                / 4,
+        }
+    }
+}
+
 /// The only feedback of the write path: long waits lower the rates to what the disk has taken
 /// meanwhile, and they then rise slowly to the known ones.
 #[derive(Debug)]
@@ -36,8 +47,8 @@ pub(super) struct AssumedRates {
     operations: (u64, u64),
     /// The rates of the consecutive strained windows.
     strained: Vec<DiskRates>,
-    /// The recent mean of the bytes a second in strained windows.
-    strained_bytes: Option<u64>,
+    /// The recent mean of the rates in strained windows.
+    under_strain: Option<DiskRates>,
 }
 
 impl Default for AssumedRates {
@@ -55,7 +66,7 @@ impl AssumedRates {
             bytes_per_second,
             operations: (operations, 0),
             strained: Vec::new(),
-            strained_bytes: None,
+            under_strain: None,
         }
     }
 
@@ -76,12 +87,15 @@ impl AssumedRates {
         if waited < time / 2 {
             self.strained.clear();
             // A disk may have saved some bytes up, so one window proves less than it has taken.
-            let proven = used.bytes_per_second / 4 * 3;
-            self.known.bytes_per_second = self.known.bytes_per_second.max(proven);
+            let proven = used.mixed_with(DiskRates::default());
+            self.known.bytes_per_second = self.known.bytes_per_second.max(proven.bytes_per_second);
             let growth = (self.bytes_per_second / BYTES_GROWTH_SHARE).saturating_mul(windows);
             self.bytes_per_second = (self.bytes_per_second.saturating_add(growth))
-                .clamp(proven, self.known.bytes_per_second);
-            self.strained_bytes.take_if(|_| self.bytes_per_second == self.known.bytes_per_second);
+                .clamp(proven.bytes_per_second, self.known.bytes_per_second);
+            self.under_strain.take_if(|_| self.bytes_per_second == self.known.bytes_per_second);
+            let current = self.current().operations_per_second;
+            let raised = proven.operations_per_second.min(self.known.operations_per_second);
+            self.operations.0 = self.operations.0 * raised.max(current) / current;
             return;
         }
         self.strained.push(used);
@@ -90,21 +104,26 @@ impl AssumedRates {
             let taken = self.strained.split_off(1);
             let mean =
                 |of: fn(&DiskRates) -> u64| taken.iter().map(of).sum::<u64>() / taken.len() as u64;
-            self.lower(mean(|it| it.bytes_per_second), mean(|it| it.operations_per_second));
+            self.lower(DiskRates {
+                bytes_per_second: mean(|it| it.bytes_per_second),
+                operations_per_second: mean(|it| it.operations_per_second),
+            });
         }
     }
 
     /// A disk does not say which limit it has met. The bytes fall in any case, since writing once is
     /// cheap. Fewer operations would mean writing twice again, so they fall only on evidence: the
     /// disk takes fewer bytes than under earlier strain.
-    fn lower(&mut self, bytes: u64, operations: u64) {
-        let earlier = self.strained_bytes.unwrap_or(bytes);
-        let mean = (3 * earlier + bytes) / 4;
-        self.strained_bytes = Some(mean);
-        self.bytes_per_second = mean.max(LEAST.bytes_per_second).min(self.known.bytes_per_second);
-        if bytes < earlier / 3 * 2 {
-            let operations = operations.max(LEAST.operations_per_second);
-            self.operations = (operations.min(self.current().operations_per_second), 0);
+    fn lower(&mut self, taken: DiskRates) {
+        let earlier = self.under_strain.unwrap_or(taken);
+        let mean = *self.under_strain.insert(earlier.mixed_with(taken));
+        self.bytes_per_second =
+            mean.bytes_per_second.max(LEAST.bytes_per_second).min(self.known.bytes_per_second);
+        if taken.bytes_per_second < earlier.bytes_per_second / 3 * 2 {
+            // One sample is too uneven: a row of them would leave the lowest.
+            let operations = mean.operations_per_second.max(taken.operations_per_second);
+            let current = self.current().operations_per_second;
+            self.operations = (operations.max(LEAST.operations_per_second).min(current), 0);
         }
     }
 }

@@ -87,7 +87,13 @@ impl Budget {
     pub(crate) fn count_zeros(&mut self, op: &DiskOp) {
         if let DiskOp::Write { bytes, .. } = op {
             self.work.written_bytes += bytes.len() as u64;
+            self.work.zero_bytes += bytes.len() as u64;
         }
+    }
+
+    /// Counts a request for segments or zeros that needs no credit, and that no round has paid for.
+    pub(crate) fn count_unpaced(&mut self, op: &DiskOp) {
+        self.work.operations += operations_of(op);
     }
 
     pub(crate) fn count_maintenance(&mut self, op: &DiskOp) {
@@ -140,18 +146,20 @@ impl Budget {
     /// Takes the background requests that may start now.
     pub(super) fn release(&mut self, ready: &mut Vec<DiskRequest>) {
         let now = self.scheduler.now();
+        let first = ready.len();
         self.scheduler.release_unpaced(ready);
+        ready[first..].iter().for_each(|request| self.count_unpaced(&request.op));
         // Commits take each credit as it comes. Background work would starve if it could not borrow one.
         let borrowed = now.after(self.operations.time_for(DURABLE_OPERATIONS));
         while self.operations.is_paid(borrowed)
             && self.background_bytes.is_paid(now)
             && let Some(request) = self.scheduler.next_of_log(self.operation_bytes())
         {
-            let (operations, bytes) = match &request.op {
-                DiskOp::Write { bytes, .. } => (1, bytes.len() as u64),
-                _ => (DURABLE_OPERATIONS, 0),
+            let bytes = match &request.op {
+                DiskOp::Write { bytes, .. } => bytes.len() as u64,
+                _ => 0,
             };
-            self.spend(operations, now);
+            self.spend(operations_of(&request.op), now);
             self.background_bytes.spend(bytes, now, SAVED_TIME);
             ready.push(request);
         }
@@ -182,5 +190,13 @@ impl Budget {
         self.behind_bytes = pace.assumed.map_or(u64::MAX, |it| {
             (it.bytes_per_second * BEHIND_MICROS / 1_000_000).max(self.operation_bytes())
         });
+    }
+}
+
+fn operations_of(op: &DiskOp) -> u64 {
+    match op {
+        DiskOp::Read { .. } => 0,
+        DiskOp::Write { .. } => 1,
+        _ => DURABLE_OPERATIONS,
     }
 }

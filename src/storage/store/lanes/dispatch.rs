@@ -59,6 +59,12 @@ impl Lanes {
                 Some((lane, class)) if self[lane].budget().scheduler().paces(class) => {
                     self[lane].budget_mut().scheduler_mut().hold(class, request)
                 }
+                Some((lane, WorkClass::Segments | WorkClass::Zeros))
+                    if !self[lane].rounds().waits_for(owner) =>
+                {
+                    self[lane].budget_mut().count_unpaced(&request.op);
+                    ready.push(request);
+                }
                 _ => ready.push(request),
             }
         }

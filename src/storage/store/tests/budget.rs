@@ -149,6 +149,27 @@ fn operations_fall_only_if_the_bytes_fall_further_and_soon_recover() {
 }
 
 #[test]
+fn uneven_windows_do_not_leave_the_operations_at_the_lowest_one() {
+    let mut disk = Disk::known(rates(150, 3000));
+    disk.run(2000, 1, 50, rates(100, 3000), 100);
+    for (megabytes, operations) in [(50, 1000), (30, 5000), (20, 800), (10, 5000)] {
+        disk.run(400, 1, megabytes, rates(megabytes, operations), 100);
+    }
+    let assumed = disk.calm(10, 1).assumed.unwrap();
+    assert!((2000..3000).contains(&assumed.operations_per_second), "{assumed:?}");
+}
+
+#[test]
+fn operations_that_a_disk_takes_without_waits_raise_its_figure_up_to_the_known_one() {
+    let mut disk = Disk::known(rates(2000, 3000));
+    disk.run(2000, 1, 56, rates(112, 300), 100);
+    disk.run(1000, 1, 5, rates(5, 300), 100);
+    let mut after = |taken| disk.run(400, 1, 5, rates(10, taken), 0).assumed.unwrap();
+    assert!((1450..1550).contains(&after(2000).operations_per_second));
+    assert!((2950..=3000).contains(&after(9000).operations_per_second));
+}
+
+#[test]
 fn a_disk_with_long_latencies_that_keeps_up_keeps_its_rates() {
     let pace = Disk::known(rates(200, 300)).run(60_000, 1, 5, rates(10, 100), 40);
     assert_eq!((pace.shortage, pace.assumed), (Nothing, Some(rates(200, 300))));
