@@ -2,9 +2,11 @@
 //! whole. A sync costs disk operations, and logging writes the bytes a second time.
 
 use core::cmp::Reverse;
+use core::time::Duration;
 
-use super::budget::DURABLE_OPERATIONS;
-use crate::store::{DiskPace, DiskShortage};
+use super::budget::{DURABLE_OPERATIONS, ROUND_TIME_MAX};
+use super::credit::SAVED_TIME;
+use crate::store::{DiskPace, DiskRates, DiskShortage};
 
 /// A driver that [shares syncs](DiskPace::shares_syncs) does so from this many at once.
 pub const SHARED_SYNCS_MIN: usize = 4;
@@ -20,7 +22,10 @@ const SYNCED_SHARE_MIN: usize = 4;
 pub(super) struct RoundTerms {
     /// A partition with fewer bytes is logged whole.
     pub(super) partition_bytes_min: usize,
+    /// A sync of this many bytes takes no more operations than logging them.
+    ample_bytes: usize,
     shares_syncs: bool,
+    assumed: Option<DiskRates>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,12 +42,13 @@ impl RoundTerms {
     pub(super) fn of(pace: &DiskPace, shortage: DiskShortage, sync_bytes: usize) -> Self {
         let micros = if pace.shares_syncs { SHARED_SYNC_MICROS } else { SYNC_MICROS };
         let worth = pace.assumed.map_or(0, |it| it.bytes_per_second * micros / 1_000_000);
+        let (ample_bytes, shares_syncs) = (sync_bytes * 8, pace.shares_syncs);
         let partition_bytes_min = match shortage {
             DiskShortage::Nothing => sync_bytes,
             DiskShortage::Bytes => (worth as usize).clamp(sync_bytes / 8, sync_bytes),
-            DiskShortage::Operations => sync_bytes * 8,
+            DiskShortage::Operations => ample_bytes,
         };
-        Self { partition_bytes_min, shares_syncs: pace.shares_syncs }
+        Self { partition_bytes_min, ample_bytes, shares_syncs, assumed: pace.assumed }
     }
 
     /// The operations that write and sync `count` segments.
@@ -68,9 +74,26 @@ impl RoundTerms {
             _ => 0,
         };
         let large = gaining(waiting.partition_point(|(_, bytes)| is_large(*bytes)));
-        let affordable = (0..=large).rfind(|count| self.round_operations(*count) <= operations);
-        RoundPlan { synced: gaining(affordable.unwrap_or(0)), gaining: large }
+        let affordable = |operations: u64| {
+            (0..=large).rfind(|count| self.round_operations(*count) <= operations).unwrap_or(0)
+        };
+        // Syncs that the whole disk has no operations for in time would only starve the commits.
+        let micros = patience(bytes(waiting), self.assumed).as_micros() as u64;
+        let in_time =
+            self.assumed.map_or(u64::MAX, |it| it.operations_per_second * micros / 1_000_000);
+        let ample = waiting[..large].partition_point(|(_, bytes)| *bytes >= self.ample_bytes);
+        match gaining(affordable(in_time).max(ample)) {
+            0 => RoundPlan { synced: 0, gaining: 0 },
+            _ => RoundPlan { synced: gaining(affordable(operations)), gaining: large },
+        }
     }
+}
+
+/// How long a round of `bytes` may wait for its operations. That costs no throughput for as long as
+/// the disk needs for those bytes anyway.
+pub(super) fn patience(bytes: usize, assumed: Option<DiskRates>) -> Duration {
+    let micros = assumed.map_or(0, |it| bytes as u64 * 1_000_000 / it.bytes_per_second);
+    Duration::from_micros(micros).clamp(SAVED_TIME, ROUND_TIME_MAX)
 }
 
 /// The bytes in flight below which a disk without a shortage logs each batch at once: one commit is
@@ -89,7 +112,6 @@ pub(super) fn is_ripe(bytes: usize, partitions: usize, sync_bytes: usize) -> boo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::DiskRates;
 
     fn synced(pace: DiskPace, operations: u64, kib: &[usize]) -> Vec<u32> {
         let mut waiting: Vec<_> = (0..).zip(kib.iter().map(|it| it << 10)).collect();
@@ -98,7 +120,8 @@ mod tests {
     }
 
     fn pace(shortage: DiskShortage, megabytes: u64) -> DiskPace {
-        let rates = DiskRates { bytes_per_second: megabytes * 1_000_000, operations_per_second: 1 };
+        let rates =
+            DiskRates { bytes_per_second: megabytes * 1_000_000, operations_per_second: 3000 };
         DiskPace { shortage, assumed: Some(rates), ..DiskPace::default() }
     }
 
@@ -117,6 +140,17 @@ mod tests {
             synced(DiskPace { shares_syncs, ..pace(DiskShortage::Bytes, 100) }, 22, &[16; 16]).len()
         });
         assert_eq!(counts, [14, 6]);
+    }
+
+    #[test]
+    fn a_disk_of_few_operations_logs_many_small_partitions_whatever_credit_it_has_saved() {
+        let assumed = Some(DiskRates { bytes_per_second: 30_000_000, operations_per_second: 300 });
+        let pace = DiskPace { assumed, shares_syncs: true, ..pace(DiskShortage::Bytes, 30) };
+        let mut waiting = Vec::from_iter((0..64).map(|slot| (slot, 20 << 10)));
+        let plan = RoundTerms::of(&pace, pace.shortage, 64 << 10).plan(u64::MAX, &mut waiting);
+        assert_eq!(plan, RoundPlan { synced: 0, gaining: 0 });
+        assert_eq!(synced(pace, u64::MAX, &[200; 8]).len(), 8);
+        assert_eq!(synced(pace, u64::MAX, &[520]), [0]);
     }
 
     #[test]

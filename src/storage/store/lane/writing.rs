@@ -6,12 +6,9 @@
 //! earlier bytes are in that log or in a synced segment. Recovery therefore finds no gap, and need
 //! not verify any segment bytes.
 
-use core::time::Duration;
-
 use super::budget::ROUND_TIME_MAX;
 use super::cadence::SyncRound;
-use super::credit::SAVED_TIME;
-use super::round::{RoundPlan, RoundTerms, is_ripe, light_load_bytes};
+use super::round::{RoundPlan, RoundTerms, is_ripe, light_load_bytes, patience};
 use super::rounds::{DeferredPartition, RoundState, SyncGroup};
 use super::{Handovers, Lack, Lane};
 use crate::io::BLOCK_BYTES;
@@ -116,12 +113,8 @@ impl Lane {
         if is_stopping || self.admission.lacks_checkpoint() || commits >= commits_max {
             return true;
         }
-        // The next round probably wants as many operations as the last. Waiting for them costs no
-        // throughput for as long as the disk needs for the round's bytes anyway.
-        let micros =
-            pace.assumed.map_or(0, |it| queue.bytes() as u64 * 1_000_000 / it.bytes_per_second);
-        let latest =
-            queue.last_begin.after(Duration::from_micros(micros).clamp(SAVED_TIME, ROUND_TIME_MAX));
+        // The next round probably wants as many operations as the last.
+        let latest = queue.last_begin.after(patience(queue.bytes(), pace.assumed));
         let affordable = credit.due(queue.wanted_operations).min(latest);
         let affordable = affordable.max(credit.due(0));
         if now < affordable {
