@@ -113,16 +113,18 @@ impl AssumedRates {
 
     /// A disk does not say which limit it has met. The bytes fall in any case, since writing once is
     /// cheap. Fewer operations would mean writing twice again, so they fall only on evidence: the
-    /// disk takes fewer bytes than under earlier strain.
+    /// disk takes fewer bytes than under earlier strain, or than any disk can.
     fn lower(&mut self, taken: DiskRates) {
         let earlier = self.under_strain.unwrap_or(taken);
         let mean = *self.under_strain.insert(earlier.mixed_with(taken));
         self.bytes_per_second =
             mean.bytes_per_second.max(LEAST.bytes_per_second).min(self.known.bytes_per_second);
-        if taken.bytes_per_second < earlier.bytes_per_second / 3 * 2 {
-            // One sample is too uneven: a row of them would leave the lowest.
-            let operations = mean.operations_per_second.max(taken.operations_per_second);
-            let current = self.current().operations_per_second;
+        // One sample is too uneven: a row of them would leave the lowest.
+        let operations = mean.operations_per_second.max(taken.operations_per_second);
+        let current = self.current().operations_per_second;
+        if taken.bytes_per_second < earlier.bytes_per_second / 3 * 2
+            || mean.bytes_per_second < LEAST.bytes_per_second && operations < current / 2
+        {
             self.operations = (operations.max(LEAST.operations_per_second).min(current), 0);
         }
     }

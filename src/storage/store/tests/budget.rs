@@ -149,6 +149,15 @@ fn operations_fall_only_if_the_bytes_fall_further_and_soon_recover() {
 }
 
 #[test]
+fn a_disk_that_takes_hardly_any_bytes_from_the_start_is_short_of_operations() {
+    let mut disk = Disk::unknown(None);
+    let operations = |pace: DiskPace| pace.assumed.unwrap().operations_per_second;
+    assert!((290..310).contains(&operations(disk.run(1000, 1, 5, rates(5, 300), 100))));
+    // Long waits that remain at a lower pace are the disk's latency.
+    assert!(operations(disk.run(5000, 1, 5, rates(5, 200), 100)) >= 290);
+}
+
+#[test]
 fn uneven_windows_do_not_leave_the_operations_at_the_lowest_one() {
     let mut disk = Disk::known(rates(150, 3000));
     disk.run(2000, 1, 50, rates(100, 3000), 100);
