@@ -179,8 +179,7 @@ impl Budget {
     }
 
     /// `may_defer` means that the log and the tails have room for more bytes that no segment has yet.
-    /// `logs_all` means that rounds sync no segment, so that whole chunks are the cheapest writes.
-    pub(super) fn follow(&mut self, pace: DiskPace, may_defer: bool, logs_all: bool) {
+    pub(super) fn follow(&mut self, pace: DiskPace, may_defer: bool) {
         self.pace = pace;
         self.scheduler.allowance = pace.maintenance_bytes_per_second;
         self.operations.per_second = pace.operations_per_second;
@@ -188,7 +187,8 @@ impl Budget {
         let least = if may_defer { 0 } else { pace.load + pace.load / 4 };
         self.background_bytes.per_second =
             pace.background_bytes_per_second.and_then(|it| NonZeroU64::new(it.get().max(least)));
-        self.behind_bytes = pace.assumed.filter(|_| !logs_all).map_or(u64::MAX, |it| {
+        let may_sync = pace.shortage != DiskShortage::Operations;
+        self.behind_bytes = pace.assumed.filter(|_| may_sync).map_or(u64::MAX, |it| {
             (it.bytes_per_second * BEHIND_MICROS / 1_000_000).max(self.operation_bytes())
         });
     }

@@ -34,6 +34,8 @@ pub(super) struct RoundPlan {
     pub(super) synced: usize,
     /// The number that would with enough operations.
     pub(super) gaining: usize,
+    /// Set if some would gain, but the whole disk has too few operations for their syncs.
+    pub(super) lacks_operations: bool,
 }
 
 impl RoundTerms {
@@ -83,8 +85,12 @@ impl RoundTerms {
             self.assumed.map_or(u64::MAX, |it| it.operations_per_second * micros / 1_000_000);
         let ample = waiting[..large].partition_point(|(_, bytes)| *bytes >= self.ample_bytes);
         match gaining(affordable(in_time).max(ample)) {
-            0 => RoundPlan { synced: 0, gaining: 0 },
-            _ => RoundPlan { synced: gaining(affordable(operations)), gaining: large },
+            0 => RoundPlan { synced: 0, gaining: 0, lacks_operations: large > 0 },
+            _ => RoundPlan {
+                synced: gaining(affordable(operations)),
+                gaining: large,
+                lacks_operations: false,
+            },
         }
     }
 }
@@ -148,7 +154,7 @@ mod tests {
         let pace = DiskPace { assumed, shares_syncs: true, ..pace(DiskShortage::Bytes, 30) };
         let mut waiting = Vec::from_iter((0..64).map(|slot| (slot, 20 << 10)));
         let plan = RoundTerms::of(&pace, pace.shortage, 64 << 10).plan(u64::MAX, &mut waiting);
-        assert_eq!(plan, RoundPlan { synced: 0, gaining: 0 });
+        assert_eq!(plan, RoundPlan { synced: 0, gaining: 0, lacks_operations: true });
         assert_eq!(synced(pace, u64::MAX, &[200; 8]).len(), 8);
         assert_eq!(synced(pace, u64::MAX, &[520]), [0]);
     }

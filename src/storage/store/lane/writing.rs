@@ -156,10 +156,13 @@ impl Lane {
         // The syncs on another disk are not the budget's.
         let is_free = queue.is_on_other_disk;
         let operations = if is_free { u64::MAX } else { self.budget.available_operations(now) };
-        let RoundPlan { synced: count, gaining } = terms.plan(operations, &mut waiting);
+        let RoundPlan { synced: count, gaining, lacks_operations } =
+            terms.plan(operations, &mut waiting);
         queue.wanted_operations = terms.round_operations(if is_free { 0 } else { gaining });
         self.budget.begin_round(if is_free { 0 } else { terms.operations(count) }, now);
-        if gaining == 0 && round_bytes >= config.wal.commit_bytes_max {
+        if lacks_operations && !is_free
+            || gaining == 0 && round_bytes >= config.wal.commit_bytes_max
+        {
             queue.logs_until = now.after(ROUND_TIME_MAX);
         }
         let (synced, logged) = waiting.split_at(count);
