@@ -179,16 +179,19 @@ impl Budget {
     }
 
     /// `may_defer` means that the log and the tails have room for more bytes that no segment has yet.
-    pub(super) fn follow(&mut self, pace: DiskPace, may_defer: bool) {
-        self.pace = pace;
+    /// `has_no_syncs` means that the rounds have lately had none that was worth its operations.
+    pub(super) fn follow(&mut self, pace: DiskPace, may_defer: bool, has_no_syncs: bool) {
+        // Such a heavy load is logged, and goes to its segments in whole chunks.
+        let logs_all = has_no_syncs && pace.shortage == DiskShortage::Bytes;
+        let shortage = if logs_all { DiskShortage::Operations } else { pace.shortage };
+        self.pace = DiskPace { shortage, ..pace };
         self.scheduler.allowance = pace.maintenance_bytes_per_second;
         self.operations.per_second = pace.operations_per_second;
         // Without that room the segments catch up, even if clients then wait for the disk.
         let least = if may_defer { 0 } else { pace.load + pace.load / 4 };
         self.background_bytes.per_second =
             pace.background_bytes_per_second.and_then(|it| NonZeroU64::new(it.get().max(least)));
-        let may_sync = pace.shortage != DiskShortage::Operations;
-        self.behind_bytes = pace.assumed.filter(|_| may_sync).map_or(u64::MAX, |it| {
+        self.behind_bytes = pace.assumed.filter(|_| !logs_all).map_or(u64::MAX, |it| {
             (it.bytes_per_second * BEHIND_MICROS / 1_000_000).max(self.operation_bytes())
         });
     }

@@ -276,11 +276,8 @@ impl Lane {
         let room =
             config.wal.bytes_max.min(config.tail_bytes_max as u64) / self.checkpoints.lanes();
         let room = pace.assumed.map_or(0, |it| it.bytes_per_second.min(room / 2));
-        // A heavy load whose rounds have nothing to sync is logged, in few operations.
-        let logs_all = pace.shortage == DiskShortage::Bytes
-            && self.rounds.queues.iter().any(|queue| now < queue.logs_until);
-        let shortage = if logs_all { DiskShortage::Operations } else { pace.shortage };
-        self.budget.follow(DiskPace { shortage, ..pace }, self.wal().live_bytes() < room);
+        let has_no_syncs = self.rounds.queues.iter().any(|queue| now < queue.logs_until);
+        self.budget.follow(pace, self.wal().live_bytes() < room, has_no_syncs);
         // Zeros would get so little of the disk that the log would be full before its next file had them.
         self.log.wal_mut().skip_zeros(pace.shortage == DiskShortage::Bytes);
     }
