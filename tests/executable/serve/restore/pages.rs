@@ -171,11 +171,17 @@ fn long_flat_manifests_fit_into_memory_bytes() {
         fs::write(directory.join("set-aside"), "").unwrap();
     }
     it.node.restart();
-    for path in &manifests {
-        eventually(|| fs::metadata(path).unwrap().len(), |bytes| *bytes < 1024);
-    }
     // The mapped part of the executable depends on the build. The release binary has under 32 MiB.
-    let (peak, mapped) = (mebibytes(&it, "VmHWM:"), mebibytes(&it, "RssFile:"));
+    // The kernel may evict some of it after the peak.
+    let mut mapped = 0;
+    for path in &manifests {
+        let length = || {
+            mapped = mapped.max(mebibytes(&it, "RssFile:"));
+            fs::metadata(path).unwrap().len()
+        };
+        eventually(length, |bytes| *bytes < 1024);
+    }
+    let peak = mebibytes(&it, "VmHWM:");
     println!(
         "{peak} MiB at the peak, {mapped} MiB of it files, and {empty} MiB with empty manifests"
     );
