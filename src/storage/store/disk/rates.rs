@@ -10,6 +10,8 @@ pub const UNKNOWN_DISK: DiskRates =
     DiskRates { bytes_per_second: 100_000_000, operations_per_second: 3000 };
 const LEAST: DiskRates = DiskRates { bytes_per_second: 12_000_000, operations_per_second: 40 };
 const MOST: DiskRates = DiskRates { bytes_per_second: 1 << 40, operations_per_second: 1 << 30 };
+/// A log whose commits are all long has fewer operations a second. They show a latency, not a limit.
+const SLOW_LOG_OPERATIONS: u64 = 200;
 /// A window is *strained* if long waits cover half of it. This many in a row lower the rates: a single
 /// stall, however long, spans fewer.
 const STRAINED_WINDOWS: u32 = 3;
@@ -123,7 +125,8 @@ impl AssumedRates {
         let operations = mean.operations_per_second.max(taken.operations_per_second);
         let current = self.current().operations_per_second;
         if taken.bytes_per_second < earlier.bytes_per_second / 3 * 2
-            || mean.bytes_per_second < LEAST.bytes_per_second && operations < current / 2
+            || mean.bytes_per_second < LEAST.bytes_per_second
+                && (SLOW_LOG_OPERATIONS..current / 2).contains(&operations)
         {
             self.operations = (operations.max(LEAST.operations_per_second).min(current), 0);
         }

@@ -29,6 +29,8 @@ pub(crate) struct Budget {
     background_bytes: Credit,
     behind_bytes: u64,
     round_begun: Instant,
+    /// Until this time a heavy load is logged at once, and goes to its segments in whole chunks.
+    pub(super) lacks_operations_until: Instant,
     scheduler: DiskScheduler,
     work: DiskWork,
     /// Overlapping waits count once.
@@ -43,6 +45,7 @@ impl Budget {
             background_bytes: Credit::default(),
             behind_bytes: u64::MAX,
             round_begun: Instant::new(0),
+            lacks_operations_until: Instant::new(0),
             scheduler: DiskScheduler::new(config.background_piece_bytes),
             work: DiskWork::default(),
             waited_until: Instant::new(0),
@@ -146,9 +149,7 @@ impl Budget {
     /// Takes the background requests that may start now.
     pub(super) fn release(&mut self, ready: &mut Vec<DiskRequest>) {
         let now = self.scheduler.now();
-        let first = ready.len();
         self.scheduler.release_unpaced(ready);
-        ready[first..].iter().for_each(|request| self.count_unpaced(&request.op));
         // Commits take each credit as it comes. Background work would starve if it could not borrow one.
         let borrowed = now.after(self.operations.time_for(DURABLE_OPERATIONS));
         while self.operations.is_paid(borrowed)
@@ -179,10 +180,8 @@ impl Budget {
     }
 
     /// `may_defer` means that the log and the tails have room for more bytes that no segment has yet.
-    /// `has_no_syncs` means that the rounds have lately had none that was worth its operations.
-    pub(super) fn follow(&mut self, pace: DiskPace, may_defer: bool, has_no_syncs: bool) {
-        // Such a heavy load is logged, and goes to its segments in whole chunks.
-        let logs_all = has_no_syncs && pace.shortage == DiskShortage::Bytes;
+    pub(super) fn follow(&mut self, now: Instant, pace: DiskPace, may_defer: bool) {
+        let logs_all = pace.shortage == DiskShortage::Bytes && now < self.lacks_operations_until;
         let shortage = if logs_all { DiskShortage::Operations } else { pace.shortage };
         self.pace = DiskPace { shortage, ..pace };
         self.scheduler.allowance = pace.maintenance_bytes_per_second;

@@ -37,7 +37,7 @@ pub(super) struct RoundQueue {
     pub(super) last_begin: Instant,
     /// The operations with which the last round would have synced all partitions that were worth it.
     pub(super) wanted_operations: u64,
-    /// Until this time batches do not gather, since a round had no sync that was worth its operations.
+    /// Until this time rounds do not gather, since a large one had no partition that was worth a sync.
     pub(super) logs_until: Instant,
     /// Set while the next round waits only for this time.
     pub(super) due: Option<Instant>,

@@ -276,8 +276,7 @@ impl Lane {
         let room =
             config.wal.bytes_max.min(config.tail_bytes_max as u64) / self.checkpoints.lanes();
         let room = pace.assumed.map_or(0, |it| it.bytes_per_second.min(room / 2));
-        let has_no_syncs = self.rounds.queues.iter().any(|queue| now < queue.logs_until);
-        self.budget.follow(pace, self.wal().live_bytes() < room, has_no_syncs);
+        self.budget.follow(now, pace, self.wal().live_bytes() < room);
         // Zeros would get so little of the disk that the log would be full before its next file had them.
         self.log.wal_mut().skip_zeros(pace.shortage == DiskShortage::Bytes);
     }

@@ -25,7 +25,8 @@ pub(super) struct RoundTerms {
     /// A sync of this many bytes takes no more operations than logging them.
     ample_bytes: usize,
     shares_syncs: bool,
-    assumed: Option<DiskRates>,
+    /// The rates of the disk that the syncs load.
+    pub(super) limit: Option<DiskRates>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,7 +51,7 @@ impl RoundTerms {
             DiskShortage::Bytes => (worth as usize).clamp(sync_bytes / 8, sync_bytes),
             DiskShortage::Operations => ample_bytes,
         };
-        Self { partition_bytes_min, ample_bytes, shares_syncs, assumed: pace.assumed }
+        Self { partition_bytes_min, ample_bytes, shares_syncs, limit: pace.assumed }
     }
 
     /// The operations that write and sync `count` segments.
@@ -80,9 +81,9 @@ impl RoundTerms {
             (0..=large).rfind(|count| self.round_operations(*count) <= operations).unwrap_or(0)
         };
         // Syncs that the whole disk has no operations for in time would only starve the commits.
-        let micros = patience(bytes(waiting), self.assumed).as_micros() as u64;
+        let micros = patience(bytes(waiting), self.limit).as_micros() as u64;
         let in_time =
-            self.assumed.map_or(u64::MAX, |it| it.operations_per_second * micros / 1_000_000);
+            self.limit.map_or(u64::MAX, |it| it.operations_per_second * micros / 1_000_000);
         let ample = waiting[..large].partition_point(|(_, bytes)| *bytes >= self.ample_bytes);
         match gaining(affordable(in_time).max(ample)) {
             0 => RoundPlan { synced: 0, gaining: 0, lacks_operations: large > 0 },

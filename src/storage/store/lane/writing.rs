@@ -152,17 +152,19 @@ impl Lane {
         let mut waiting: Vec<_> = queue.slots().iter().map(enter).collect();
         // A fast disk logs small partitions only because that is faster for a client that waits.
         let assumed = pace.assumed.filter(|_| queue.is_awaited());
-        let terms = RoundTerms::of(&DiskPace { assumed, ..*pace }, shortage, config.sync_bytes);
+        let mut terms = RoundTerms::of(&DiskPace { assumed, ..*pace }, shortage, config.sync_bytes);
         // The syncs on another disk are not the budget's.
         let is_free = queue.is_on_other_disk;
+        terms.limit.take_if(|_| is_free);
         let operations = if is_free { u64::MAX } else { self.budget.available_operations(now) };
         let RoundPlan { synced: count, gaining, lacks_operations } =
             terms.plan(operations, &mut waiting);
         queue.wanted_operations = terms.round_operations(if is_free { 0 } else { gaining });
         self.budget.begin_round(if is_free { 0 } else { terms.operations(count) }, now);
-        if lacks_operations && !is_free
-            || gaining == 0 && round_bytes >= config.wal.commit_bytes_max
-        {
+        if lacks_operations {
+            self.budget.lacks_operations_until = now.after(ROUND_TIME_MAX);
+        }
+        if lacks_operations || gaining == 0 && round_bytes >= config.wal.commit_bytes_max {
             queue.logs_until = now.after(ROUND_TIME_MAX);
         }
         let (synced, logged) = waiting.split_at(count);

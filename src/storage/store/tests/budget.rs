@@ -158,11 +158,17 @@ fn a_disk_that_takes_hardly_any_bytes_from_the_start_is_short_of_operations() {
 }
 
 #[test]
+fn slow_commits_of_a_light_load_leave_the_operations() {
+    let pace = Disk::known(rates(125, 3000)).run(3000, 1, 1, rates(2, 100), 100);
+    assert_eq!(pace.assumed.unwrap().operations_per_second, 3000);
+}
+
+#[test]
 fn uneven_windows_do_not_leave_the_operations_at_the_lowest_one() {
     let mut disk = Disk::known(rates(150, 3000));
     disk.run(2000, 1, 50, rates(100, 3000), 100);
     for (megabytes, operations) in [(50, 1000), (30, 5000), (20, 800), (10, 5000)] {
-        disk.run(400, 1, megabytes, rates(megabytes, operations), 100);
+        disk.run(800, 1, megabytes, rates(megabytes, operations), 100);
     }
     let assumed = disk.calm(10, 1).assumed.unwrap();
     assert!((2000..3000).contains(&assumed.operations_per_second), "{assumed:?}");

@@ -252,6 +252,31 @@ fn the_first_second_of_a_burst_is_written_about_once_within_the_disk_s_operation
 }
 
 #[test]
+fn a_heavy_load_is_logged_at_once_only_while_its_disk_has_no_operations_for_syncs() {
+    let mut world = with_real_sizes(Durability::Disk, DiskShortage::Bytes);
+    let mut number = 0;
+    // Of 20 turns with a default batch for each partition, returns those that a round gets.
+    let mut deferred_turns = |operations_per_second| {
+        let assumed = Some(DiskRates { bytes_per_second: 60_000_000, operations_per_second });
+        let shortage = DiskShortage::Bytes;
+        let pace = DiskPace { shortage, assumed, shares_syncs: true, ..DiskPace::default() };
+        let mut is_deferred = || {
+            world.now.instant = world.now.instant.after(Duration::from_millis(30));
+            world.store.pace_disks(world.now.instant, &mut |_, _| pace);
+            for _ in 0..16 {
+                world.append_of(100 + i64::from(number), number % 16, 0, &[7; 15_600]);
+                number += 1;
+            }
+            let is_deferred = !world.first_lane().rounds().is_empty();
+            world.settle();
+            is_deferred
+        };
+        (0..20).filter(|_| is_deferred()).count()
+    };
+    assert_eq!([3000, 300, 3000, 3000].map(&mut deferred_turns), [20, 3, 13, 20]);
+}
+
+#[test]
 fn default_batches_are_written_once_if_the_disk_is_short_of_bytes() {
     let (logged, operations) =
         default_batches(with_real_sizes(Durability::Disk, DiskShortage::Bytes));
