@@ -155,7 +155,7 @@ impl Lane {
         let mut terms = RoundTerms::of(&DiskPace { assumed, ..*pace }, shortage, config.sync_bytes);
         // The syncs on another disk are not the budget's.
         let is_free = queue.is_on_other_disk;
-        terms.limit.take_if(|_| is_free);
+        terms.limit = terms.limit.filter(|_| !is_free);
         let operations = if is_free { u64::MAX } else { self.budget.available_operations(now) };
         let RoundPlan { synced: count, gaining, lacks_operations } =
             terms.plan(operations, &mut waiting);
