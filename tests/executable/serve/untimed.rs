@@ -47,9 +47,15 @@ fn read(node: &Node, arguments: &[&str]) -> String {
 /// partitions lies between the two deletions.
 fn await_retention(node: &Node) {
     let mut client = client_of(node, &["witness"]);
+    let offsets = || {
+        let described = node.run(&["topics", "describe", "witness", "--json"]);
+        let described: serde_json::Value = serde_json::from_slice(&described).unwrap();
+        ["start_offset", "end_offset"].map(|it| described["partitions"][0][it].as_i64().unwrap())
+    };
     for _ in 0..2 {
         assert_eq!(client.produce("witness", Some(&batch(Codec::None, 5, "old"))).code, 0);
-        eventually(|| read(node, &["witness"]), String::is_empty);
+        // `consume` would fail if the record were deleted while it runs.
+        eventually(offsets, |[start, end]| start == end);
     }
 }
 
