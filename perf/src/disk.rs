@@ -27,6 +27,8 @@ pub(crate) struct DiskModel {
     /// If set, the limits apply before the broker starts and measures its disk.
     #[serde(default)]
     pub(crate) from_start: bool,
+    /// If set, the disk has this size, and takes all its memory at once.
+    size_bytes: Option<u64>,
 }
 
 pub(crate) struct MemoryDisk {
@@ -43,7 +45,8 @@ impl MemoryDisk {
         model: DiskModel,
         file_system: Option<JournaledFileSystem>,
     ) -> Result<Self> {
-        let mount = LoopMount::in_memory(directory, file_system.unwrap_or(model.file_system))?;
+        let kind = file_system.unwrap_or(model.file_system);
+        let mount = LoopMount::in_memory(directory, kind, model.size_bytes)?;
         let device = LimitedDevice::below(directory)?;
         device.bound_dirty_bytes(DIRTY_BYTES_MAX)?;
         let disk = Self { model, device, _mount: mount };

@@ -2,6 +2,7 @@
 //! hides its cost per commit.
 
 use std::fs::{self, File};
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -35,9 +36,9 @@ impl JournaledFileSystem {
             Self::Ext4 => output_of(
                 Command::new("mkfs.ext4")
                     .args(["-q", "-O", "has_journal", "-E"])
-                    .args(["lazy_itable_init=0,lazy_journal_init=0", device]),
+                    .args(["lazy_itable_init=0,lazy_journal_init=0,nodiscard", device]),
             ),
-            Self::Xfs => output_of(Command::new("mkfs.xfs").args(["-q", device])),
+            Self::Xfs => output_of(Command::new("mkfs.xfs").args(["-q", "-K", device])),
         }
     }
 }
@@ -61,18 +62,33 @@ impl LoopMount {
     /// Mounts a new file system over `directory`. The image is stored in the underlying file
     /// system.
     pub(crate) fn over(directory: &Path, kind: JournaledFileSystem) -> Result<Self> {
-        Self::with_image_in(directory, directory, kind)
+        Self::with_image_in(directory, directory, kind, None)
     }
 
-    pub(crate) fn in_memory(directory: &Path, kind: JournaledFileSystem) -> Result<Self> {
-        Self::with_image_in(Path::new("/dev/shm"), directory, kind)
+    /// An image of `filled_bytes` is written whole first. On a virtual machine, the first touch of
+    /// memory may be slower than the disk that it stands for.
+    pub(crate) fn in_memory(
+        directory: &Path,
+        kind: JournaledFileSystem,
+        filled_bytes: Option<u64>,
+    ) -> Result<Self> {
+        Self::with_image_in(Path::new("/dev/shm"), directory, kind, filled_bytes)
     }
 
-    fn with_image_in(store: &Path, directory: &Path, kind: JournaledFileSystem) -> Result<Self> {
+    fn with_image_in(
+        store: &Path,
+        directory: &Path,
+        kind: JournaledFileSystem,
+        filled_bytes: Option<u64>,
+    ) -> Result<Self> {
         let space = rustix::fs::statvfs(store)?;
         let bytes = IMAGE_BYTES_MAX.min(space.f_bavail * space.f_frsize / 2);
         let image = store.join(format!("millstream-perf-{}.image", std::process::id()));
-        File::create(&image)?.set_len(bytes.next_multiple_of(1 << 20))?;
+        if filled_bytes.is_some_and(|filled| filled > bytes) {
+            return Err(format!("{} has too little room for the disk", store.display()).into());
+        }
+        let file = File::create(&image)?;
+        file.set_len(filled_bytes.unwrap_or(bytes).next_multiple_of(1 << 20))?;
         let attach = |direct: &str| {
             output_of(Command::new("losetup").args(["--find", "--show", direct]).arg(&image))
         };
@@ -80,6 +96,10 @@ impl LoopMount {
         let device = attach("--direct-io=on").or_else(|_| attach("--direct-io=off"))?;
         let mount = || -> Result<Self> {
             fs::remove_file(&image)?;
+            let zeros = vec![0; 1 << 20];
+            for _ in 0..filled_bytes.unwrap_or(0).div_ceil(1 << 20) {
+                (&file).write_all(&zeros)?;
+            }
             kind.format(&device)?;
             output_of(Command::new("mount").args(["-t", kind.name(), &device]).arg(directory))?;
             let name = device.trim_start_matches("/dev/");
