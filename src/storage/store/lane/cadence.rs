@@ -3,10 +3,8 @@
 use core::time::Duration;
 use std::collections::VecDeque;
 
+use super::credit::SAVED_TIME;
 use crate::types::{Instant, Lsn};
-
-/// How long a round gathers batches that were all acknowledged from memory.
-const UNAWAITED_DELAY: Duration = Duration::from_millis(25);
 
 /// Partitions that write and then sync their segments together, so that they share the file
 /// system's journal write and one commit.
@@ -34,6 +32,8 @@ pub(super) struct RoundQueue {
     is_awaited: [bool; 2],
     /// When the first batch for the next round was acknowledged from memory.
     unawaited_since: Option<Instant>,
+    /// Set if a follower's batch waits for the next round.
+    pub(super) has_fetched: bool,
     pub(super) last_begin: Instant,
     /// The operations with which the last round would have synced all partitions that were worth it.
     pub(super) wanted_operations: u64,
@@ -104,12 +104,13 @@ impl RoundQueue {
     /// Whether the next round has gathered batches for long enough. If not, sets [`Self::due`].
     ///
     /// Clients have a limited number of requests in flight. Once about as many batches wait as
-    /// ever did, more time would only leave the disk idle.
+    /// ever did, more time would only leave the disk idle. A follower fetches again only after its
+    /// round, so a batch waits for two of them, and each gathers half as long.
     pub(super) fn has_gathered(&mut self, now: Instant, gap: Duration) -> bool {
         let due = match self.unawaited_since.filter(|_| !self.is_awaited()) {
-            Some(since) => since.after(UNAWAITED_DELAY.max(gap)),
+            Some(since) => since.after(SAVED_TIME.max(gap)),
             None if self.batches >= self.batches_peak - self.batches_peak / 16 => return true,
-            None => self.last_begin.after(gap),
+            None => self.last_begin.after(if self.has_fetched { gap / 2 } else { gap }),
         };
         self.due = (now < due).then_some(due);
         if self.due.is_none() {
@@ -121,6 +122,7 @@ impl RoundQueue {
     /// Empties the queue for a round.
     pub(super) fn begin(&mut self, now: Instant) {
         self.slots.clear();
+        self.has_fetched = false;
         (self.bytes, self.last_begin, self.unawaited_since) = (0, now, None);
         // A running round may hold a partition with awaited batches for a later round.
         let is_running = !self.syncing.is_empty() || !self.logging.is_empty();

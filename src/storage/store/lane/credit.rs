@@ -5,7 +5,8 @@ use core::time::Duration;
 
 use crate::types::Instant;
 
-/// An idle lane saves up the credit of this time. A small round waits no longer for more.
+/// An idle lane saves up the credit of this time. A small round waits no longer for more, or for
+/// more batches that were acknowledged from memory.
 pub(super) const SAVED_TIME: Duration = Duration::from_millis(24);
 /// Debts beyond this time are forgiven, which bounds the wait of a commit. The disk itself then sets
 /// the pace.

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use super::cadence::RoundQueue;
 use crate::log::{Log, LogCheckpoint, Place};
-use crate::partition::LogEnd;
+use crate::partition::{LogEnd, ReplicaRole};
 use crate::store::append::PendingAnswer;
 use crate::store::output::Outputs;
 use crate::store::synced::{self, BatchOutline};
@@ -177,6 +177,7 @@ impl Rounds {
             DeferredPartition { queue, ..DeferredPartition::default() }
         });
         self.queues[it.queue].arrived(batch.0.bytes, it.is_in_round, early);
+        self.queues[it.queue].has_fetched |= partition.replica.role == ReplicaRole::Follower;
         self.bytes += batch.0.bytes;
         it.waiting_bytes += batch.0.bytes;
         it.waiting.push_back(batch);
