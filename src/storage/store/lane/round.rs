@@ -10,10 +10,9 @@ use crate::store::{DiskPace, DiskRates, DiskShortage};
 
 /// A driver that [shares syncs](DiskPace::shares_syncs) does so from this many at once.
 pub const SHARED_SYNCS_MIN: usize = 4;
-/// A sync takes about this long of a processor and of the disk. It is not worth saving fewer bytes
-/// than the disk writes meanwhile.
-const SYNC_MICROS: u64 = 160;
-const SHARED_SYNC_MICROS: u64 = 64;
+/// Each operation of a sync takes about this long of a processor and of the disk. It is not worth
+/// saving fewer bytes than the disk writes meanwhile.
+const OPERATION_MICROS: u64 = 53;
 /// A round with syncs is slower, so it has none unless they cover this part of its bytes.
 const SYNCED_SHARE_MIN: usize = 4;
 
@@ -43,7 +42,7 @@ impl RoundTerms {
     /// `sync_bytes` is [`StoreConfig::sync_bytes`](crate::store::StoreConfig::sync_bytes).
     #[inline]
     pub(super) fn of(pace: &DiskPace, shortage: DiskShortage, sync_bytes: usize) -> Self {
-        let micros = if pace.shares_syncs { SHARED_SYNC_MICROS } else { SYNC_MICROS };
+        let micros = OPERATION_MICROS * if pace.shares_syncs { 1 } else { 1 + DURABLE_OPERATIONS };
         let worth = pace.assumed.map_or(0, |it| it.bytes_per_second * micros / 1_000_000);
         let (ample_bytes, shares_syncs) = (sync_bytes * 8, pace.shares_syncs);
         let partition_bytes_min = match shortage {
