@@ -15,7 +15,7 @@ use super::counts::follow_counts;
 use crate::config::StorageSettings;
 use crate::observer::Observer;
 use crate::self_test::measure_rates;
-use crate::store::{DISK_RATES, DISK_WINDOW, DiskRates, DiskShortage, UNKNOWN_DISK};
+use crate::store::{DISK_RATES, DISK_WINDOW, DiskRates, UNKNOWN_DISK};
 
 const TARGET: &str = "millstream::runtime::disks";
 /// The longest wait for the cores.
@@ -34,9 +34,6 @@ struct StoredRates {
 /// Returns at once. Each disk gets a thread, so that a hung one delays no other. That thread then
 /// follows the writes that the device takes.
 pub(crate) fn find_rates(budgets: &DiskBudgets, observer: &Observer) {
-    if budgets.fixed == Some(DiskShortage::Nothing) {
-        return;
-    }
     let (budgets, observer) = (budgets.clone(), observer.clone());
     spawn(move || {
         // The path of an offline directory may be an empty mount point on another disk.
@@ -135,5 +132,19 @@ fn stored_or_measured(
     match fs::write(path, serde_json::to_vec(&stored).expect("numbers")) {
         Ok(()) => Ok((rates, "measured now")),
         Err(_) => Ok((rates, "measured now; the result cannot be stored")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use super::*;
+
+    #[test]
+    fn the_measurement_waits_until_a_window_has_brought_no_more_zeros() {
+        let readings = RefCell::new([0, 4, 8, 8, 9].into_iter());
+        await_filled_logs(|| readings.borrow_mut().next().unwrap());
+        assert_eq!(readings.borrow_mut().next(), Some(9));
     }
 }

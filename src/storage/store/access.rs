@@ -345,14 +345,14 @@ impl Store {
 
     /// Slows compaction, scrubbing and moves down to a floor until `until`.
     pub fn yield_until(&mut self, until: Instant) {
-        for scheduler in self.lanes.iter_mut().map(|lane| lane.budget_mut().scheduler_mut()) {
-            scheduler.yields_until = scheduler.yields_until.max(until);
+        for budget in self.lanes.iter_mut().map(|lane| lane.budget_mut()) {
+            budget.yields_until = budget.yields_until.max(until);
         }
     }
 
     #[inline]
     pub fn is_yielding(&self, now: Instant) -> bool {
-        now < self.lanes[LaneIndex::FIRST].budget().scheduler().yields_until
+        now < self.lanes[LaneIndex::FIRST].budget().yields_until
     }
 
     /// Sets the generation of the oldest write-ahead log file with metadata entries that are not in

@@ -235,10 +235,6 @@ impl Store {
         self.scrubber.share_with(others.scrubs);
         self.moves.share_with(others.moves);
         self.compactor.share_with(others.compactions);
-        // Scrubs are not counted: most shards run one, within a rate of their own.
-        for lane in self.lanes.iter_mut() {
-            lane.budget_mut().scheduler_mut().other_jobs = others.moves + others.compactions;
-        }
     }
 
     /// Continues the current compaction, or looks for the next one.

@@ -25,8 +25,8 @@ const HEAVY_LOAD_SHARE: u64 = 4;
 const HEAVY_GAP: Duration = Duration::from_millis(12);
 /// Background work always gets this part of the disk's bytes.
 const BACKGROUND_SHARE_MIN: u64 = 16;
-/// The bytes a second that each shard's maintenance always gets.
-pub(super) const SHARD_FLOOR: u64 = 1 << 20;
+/// The bytes a second of a shard's maintenance while it yields. It also takes the shard's processor.
+const YIELDING_BYTES_MAX: u64 = 4 << 20;
 /// Maintenance has no limit once no batch has come for this long.
 const IDLE: Duration = Duration::from_secs(2);
 /// How long a load stays packed after operations were short. It may be calm only for that reason.
@@ -46,6 +46,8 @@ pub struct DiskWork {
     pub(super) maintenance_bytes: u64,
     /// Set if such a request waits for credit.
     pub(super) holds_maintenance: bool,
+    /// Set while maintenance yields to a latency objective.
+    pub(super) yields: bool,
     /// The time covered by commits and rounds that took long.
     pub(super) waited: Duration,
 }
@@ -91,6 +93,19 @@ pub struct DiskPace {
     pub maintenance_bytes_per_second: Option<NonZeroU64>,
 }
 
+#[derive(Clone, Copy, Debug, Default)]
+struct ShardUse {
+    window: DiskWork,
+    /// The operations and the bytes of maintenance a second in the last window.
+    operations: u64,
+    maintenance_bytes: u64,
+}
+
+/// A shard may take what the others have left of `whole`, and an equal part in any case.
+fn share_of(whole: u64, used_by_others: u64, shards: u64) -> u64 {
+    whole.saturating_sub(used_by_others).max(whole / shards.max(1))
+}
+
 /// The budget of one disk, which all shards share.
 ///
 /// A disk has a limit on its bytes a second and one on its operations. The two are independent,
@@ -109,11 +124,11 @@ pub struct DiskBudget {
     fixed: Option<DiskShortage>,
     rates: AssumedRates,
     overhead: Overhead,
-    /// The work of each shard in the current window, and its operations a second in the last one.
-    shards: Vec<(DiskWork, u64)>,
+    shards: Vec<ShardUse>,
     window_begun: Option<Instant>,
     /// The rates of the last window.
     used: DiskRates,
+    maintenance_bytes: u64,
     /// The shards with operations and those with maintenance, in the last window or in this one.
     writing: u64,
     maintaining: u64,
@@ -156,30 +171,35 @@ impl DiskBudget {
 
     /// Takes a shard's work, and returns how it writes from now on.
     pub fn report(&mut self, now: Instant, shard: ShardId, work: &DiskWork) -> DiskPace {
-        if self.fixed == Some(DiskShortage::Nothing) {
-            return DiskPace::default();
-        }
         self.shards.resize(self.shards.len().max(shard.index() + 1), Default::default());
-        let (window, operations) = &mut self.shards[shard.index()];
+        let ShardUse { window, operations, .. } = &mut self.shards[shard.index()];
         self.writing += u64::from(work.operations > 0 && window.operations + *operations == 0);
         window.add(work);
         self.total.add(work);
         let time = now.since(now.min(*self.window_begun.get_or_insert(now)));
         // A window lasts until the disk responds, so that one stall never strains three.
-        let is_stalled = || self.shards.iter().any(|(it, _)| !it.waited.is_zero());
+        let is_stalled = || self.shards.iter().any(|it| !it.window.waited.is_zero());
         if time >= WINDOW && (work.written_bytes > 0 || !is_stalled()) {
             self.end_window(now, time);
         }
         self.follow_load(now, work);
-        self.pace(now, shard)
+        let limited = match self.fixed {
+            Some(DiskShortage::Nothing) => DiskPace::default(),
+            _ => self.pace(now, shard),
+        };
+        DiskPace {
+            maintenance_bytes_per_second: self.allowance(now, shard, work.yields),
+            ..limited
+        }
     }
 
     fn end_window(&mut self, now: Instant, time: Duration) {
         let (mut bytes, mut waited) = (0, Duration::ZERO);
         (self.window_begun, self.writing, self.maintaining) = (Some(now), 0, 0);
-        for (window, operations) in &mut self.shards {
+        for ShardUse { window, operations, maintenance_bytes } in &mut self.shards {
             let work = std::mem::take(window);
             *operations = self.overhead.writes_of(per_second(work.operations, time));
+            *maintenance_bytes = per_second(work.maintenance_bytes, time);
             bytes += work.written_bytes + work.maintenance_bytes;
             // Shards wait at the same time, so their waits do not add up.
             waited = waited.max(work.waited);
@@ -188,9 +208,10 @@ impl DiskBudget {
         }
         self.used = DiskRates {
             bytes_per_second: per_second(bytes, time),
-            operations_per_second: self.shards.iter().map(|(_, operations)| operations).sum(),
+            operations_per_second: self.shards.iter().map(|it| it.operations).sum(),
         };
-        self.rates.follow(self.used, time, waited);
+        self.maintenance_bytes = self.shards.iter().map(|it| it.maintenance_bytes).sum();
+        self.rates.follow(self.used, self.maintenance_bytes, time, waited);
     }
 
     fn follow_load(&mut self, now: Instant, &DiskWork { appended_bytes, waited, .. }: &DiskWork) {
@@ -220,16 +241,8 @@ impl DiskBudget {
         if shortage == DiskShortage::Operations {
             self.packed_until = now.after(PACKED_TIME);
         }
-        // A shard may take what the others have left, and an equal part in any case.
-        let others = self.used.operations_per_second.saturating_sub(self.shards[shard.index()].1);
-        let own = operations.saturating_sub(others).max(operations / self.writing.max(1));
-        // Padding and the file system's journal add about an eighth to the load.
-        let left = |copies: u64| {
-            let planned = assumed.bytes_per_second / 100 * PLANNED_PERCENT;
-            let least = assumed.bytes_per_second / BACKGROUND_SHARE_MIN;
-            planned.saturating_sub(copies * self.load + self.load / 8).max(least)
-        };
-        let maintenance = left(if is_heavy { 1 } else { 2 }) / self.maintaining.max(1);
+        let others = self.used.operations_per_second - self.shards[shard.index()].operations;
+        let own = share_of(operations, others, self.writing);
         // A load stays heavy through a pause, but what follows a burst need not gather.
         let is_loaded = self.load > assumed.bytes_per_second / (HEAVY_LOAD_SHARE + 1);
         DiskPace {
@@ -241,10 +254,32 @@ impl DiskBudget {
             wants_few_logs: shortage != DiskShortage::Nothing || now < self.packed_until,
             shares_syncs: false,
             operations_per_second: NonZeroU64::new(self.overhead.operations_of(own).max(1)),
-            background_bytes_per_second: NonZeroU64::new(left(1) / self.writing.max(1)),
-            maintenance_bytes_per_second: NonZeroU64::new(maintenance.max(SHARD_FLOOR))
-                .filter(|_| now < self.loaded_until),
+            background_bytes_per_second: NonZeroU64::new(self.bytes_left(1) / self.writing.max(1)),
+            maintenance_bytes_per_second: None,
         }
+    }
+
+    /// The bytes a second that remain for background work if each appended byte is written `copies` times.
+    fn bytes_left(&self, copies: u64) -> u64 {
+        let planned = self.rates.current().bytes_per_second / 100 * PLANNED_PERCENT;
+        // Padding and the file system's journal add about an eighth to the load.
+        planned.saturating_sub(copies * self.load + self.load / 8).max(self.bytes_left_min())
+    }
+
+    fn bytes_left_min(&self) -> u64 {
+        self.rates.current().bytes_per_second / BACKGROUND_SHARE_MIN
+    }
+
+    /// Maintenance has no deadline, so it leaves half of the remaining bytes to a rise of the load.
+    fn allowance(&self, now: Instant, shard: ShardId, yields: bool) -> Option<NonZeroU64> {
+        let copies = if Some(now) < self.heavy_until { 1 } else { 2 };
+        let others = self.maintenance_bytes - self.shards[shard.index()].maintenance_bytes;
+        let share = |whole: u64| share_of(whole, others, self.maintaining);
+        let own = match yields {
+            true => share(self.bytes_left_min()).min(YIELDING_BYTES_MAX),
+            false => share((self.bytes_left(copies) / 2).max(self.bytes_left_min())),
+        };
+        NonZeroU64::new(own.max(1)).filter(|_| now < self.loaded_until)
     }
 }
 

@@ -82,14 +82,22 @@ impl AssumedRates {
         }
     }
 
-    /// Takes the rates of a window of `time`, of which long waits covered `waited`.
-    pub(super) fn follow(&mut self, used: DiskRates, time: Duration, waited: Duration) {
+    /// Takes the rates of a window of `time`, of which long waits covered `waited`. The bytes of
+    /// `maintenance` prove nothing, since the page cache may have served them.
+    pub(super) fn follow(
+        &mut self,
+        used: DiskRates,
+        maintenance: u64,
+        time: Duration,
+        waited: Duration,
+    ) {
         let windows = (time.as_millis() / WINDOW.as_millis()) as u64;
         self.operations.1 += windows;
         if waited < time / 2 {
             self.strained.clear();
             // A disk may have saved some bytes up, so one window proves less than it has taken.
-            let proven = used.mixed_with(DiskRates::default());
+            let bytes_per_second = used.bytes_per_second - maintenance;
+            let proven = DiskRates { bytes_per_second, ..used }.mixed_with(DiskRates::default());
             self.known.bytes_per_second = self.known.bytes_per_second.max(proven.bytes_per_second);
             let growth = (self.bytes_per_second / BYTES_GROWTH_SHARE).saturating_mul(windows);
             self.bytes_per_second = (self.bytes_per_second.saturating_add(growth))

@@ -32,6 +32,8 @@ pub(crate) struct Budget {
     /// Until this time a heavy load is logged at once, and goes to its segments in whole chunks.
     pub(super) lacks_operations_until: Instant,
     scheduler: DiskScheduler,
+    /// Until this time maintenance yields to a latency objective.
+    pub(crate) yields_until: Instant,
     work: DiskWork,
     /// Overlapping waits count once.
     waited_until: Instant,
@@ -46,7 +48,8 @@ impl Budget {
             behind_bytes: u64::MAX,
             round_begun: Instant::new(0),
             lacks_operations_until: Instant::new(0),
-            scheduler: DiskScheduler::new(config.background_piece_bytes),
+            scheduler: DiskScheduler::new(config),
+            yields_until: Instant::new(0),
             work: DiskWork::default(),
             waited_until: Instant::new(0),
         }
@@ -74,12 +77,13 @@ impl Budget {
         self.behind_bytes
     }
 
-    /// Counts a batch, which earns credit for background work. `is_maintained` means that the
-    /// partition is compacted or moving.
+    /// Counts a batch. `is_maintained` means that its partition is compacted or moving.
     #[inline]
     pub(crate) fn count_batch(&mut self, bytes: usize, is_maintained: bool) {
         self.work.appended_bytes += bytes as u64;
-        self.scheduler.appended(bytes, is_maintained);
+        if is_maintained {
+            self.scheduler.allowance.earn(bytes);
+        }
     }
 
     /// Counts a request of a partition's log that is about to complete.
@@ -174,9 +178,12 @@ impl Budget {
     }
 
     /// The work since the last call.
-    pub(super) fn take_work(&mut self) -> DiskWork {
-        let holds_maintenance = self.scheduler.holds_maintenance();
-        DiskWork { holds_maintenance, ..std::mem::take(&mut self.work) }
+    pub(super) fn take_work(&mut self, now: Instant) -> DiskWork {
+        DiskWork {
+            holds_maintenance: self.scheduler.holds_maintenance(),
+            yields: now < self.yields_until,
+            ..std::mem::take(&mut self.work)
+        }
     }
 
     /// `may_defer` means that the log and the tails have room for more bytes that no segment has yet.
@@ -184,7 +191,7 @@ impl Budget {
         let logs_all = pace.shortage == DiskShortage::Bytes && now < self.lacks_operations_until;
         let shortage = if logs_all { DiskShortage::Operations } else { pace.shortage };
         self.pace = DiskPace { shortage, ..pace };
-        self.scheduler.allowance = pace.maintenance_bytes_per_second;
+        self.scheduler.allowance.own = pace.maintenance_bytes_per_second;
         self.operations.per_second = pace.operations_per_second;
         // Without that room the segments catch up, even if clients then wait for the disk.
         let least = if may_defer { 0 } else { pace.load + pace.load / 4 };

@@ -1,6 +1,7 @@
 //! Makes the changes of one shard's partitions on one disk durable.
 
 mod admission;
+mod allowance;
 mod appending;
 mod budget;
 mod cadence;
@@ -270,7 +271,7 @@ impl Lane {
             self.budget.waited(self.log.commit_begun(), now);
         }
         let device = directories.device(self.log.directory()).unwrap_or_default();
-        let pace = budget(device, &self.budget.take_work());
+        let pace = budget(device, &self.budget.take_work(now));
         // The records of a burst may wait for their segments: what the disk writes in a second, if
         // that takes at most half of the log and of the memory.
         let room =

@@ -104,7 +104,13 @@ impl Lanes {
             }
             _ => return None,
         };
-        Some((self.charge_maintenance(source, target, &request.op)?, WorkClass::Maintenance))
+        let lane = self.charge_maintenance(source, target, &request.op)?;
+        // The requests of other jobs must not free those of a move from its target's allowance.
+        if target.is_some() || move_target.is_none() {
+            let allowance = target.and_then(|it| self[it].budget().scheduler().allowance.own);
+            self[lane].budget_mut().scheduler_mut().allowance.target = allowance;
+        }
+        Some((lane, WorkClass::Maintenance))
     }
 
     /// Counts a request of maintenance on the disks that it loads, and returns the log that paces it.
@@ -114,17 +120,9 @@ impl Lanes {
         target: Option<LaneIndex>,
         op: &DiskOp,
     ) -> Option<LaneIndex> {
-        let both = || source.into_iter().chain(target.filter(|_| target != source));
-        both().for_each(|lane| self[lane].budget_mut().count_maintenance(op));
-        let target_allowance = target.and_then(|it| self[it].budget().scheduler().allowance);
-        if let Some(source) = source {
-            let scheduler = self[source].budget_mut().scheduler_mut();
-            scheduler.target_allowance = target_allowance;
-            // Only this log earns the credit with which a limited move catches up with its appends.
-            if scheduler.allowance.or(target_allowance).is_some() {
-                return Some(source);
-            }
-        }
-        both().find(|lane| self[*lane].budget().scheduler().is_pacing())
+        let both = source.into_iter().chain(target.filter(|_| target != source));
+        both.for_each(|lane| self[lane].budget_mut().count_maintenance(op));
+        // Only the source's log earns the credit with which a move catches up with its appends.
+        source.or(target)
     }
 }

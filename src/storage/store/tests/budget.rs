@@ -111,11 +111,47 @@ fn the_writes_that_a_file_system_adds_come_out_of_the_operations() {
 }
 
 #[test]
-fn background_work_gets_what_the_load_leaves_and_no_limit_without_producers() {
+fn maintenance_gets_half_of_what_the_load_leaves_and_no_limit_without_producers() {
     let mut disk = Disk::known(rates(160, 3000));
     let mut left =
         |load| disk.calm(3000, load).maintenance_bytes_per_second.map(|it| it.get() / MB);
-    assert_eq!([8, 100, 150, 0].map(&mut left), [Some(127), Some(31), Some(10), None]);
+    assert_eq!([8, 100, 150, 0].map(&mut left), [Some(63), Some(15), Some(10), None]);
+}
+
+#[test]
+fn shards_divide_the_allowance_and_keep_little_of_it_while_they_yield() {
+    let total = |shards: u16, yields: bool| {
+        let mut disk = Disk::known(rates(160, 3000));
+        let work = DiskWork {
+            appended_bytes: 1,
+            maintenance_bytes: MB,
+            holds_maintenance: true,
+            yields,
+            ..DiskWork::default()
+        };
+        let mut pace = DiskPace::default();
+        for report in 0..50 * shards {
+            disk.now = disk.now.after(REPORT / u32::from(shards));
+            pace = disk.budget.report(disk.now, ShardId::new(report % shards), &work);
+        }
+        (pace.maintenance_bytes_per_second.unwrap().get() * u64::from(shards) + MB / 2) / MB
+    };
+    assert_eq!([1, 2, 192].map(|shards| total(shards, false)), [72; 3]);
+    assert_eq!([1, 2, 192].map(|shards| total(shards, true)), [4, 8, 10]);
+}
+
+#[test]
+fn a_job_takes_what_slower_jobs_leave_and_its_cached_reads_prove_nothing_of_the_disk() {
+    let (mut disk, mut pace) = (Disk::known(rates(160, 3000)), DiskPace::default());
+    for _ in 0..50 {
+        disk.now = disk.now.after(REPORT);
+        for (shard, maintenance_bytes) in [(2, MB / 100), (1, MB / 100), (0, 8 * MB)] {
+            let work = DiskWork { appended_bytes: 1, maintenance_bytes, ..DiskWork::default() };
+            pace = disk.budget.report(disk.now, ShardId::new(shard), &work);
+        }
+    }
+    assert!((69..=70).contains(&(pace.maintenance_bytes_per_second.unwrap().get() / MB)));
+    assert_eq!(pace.assumed, Some(rates(160, 3000)));
 }
 
 #[test]
@@ -197,6 +233,7 @@ fn the_operator_s_bottleneck_holds_under_any_load() {
         let (light, heavy) = (disk.calm(1000, 1), disk.calm(1000, 90));
         assert_eq!([light.shortage, heavy.shortage], [fixed; 2]);
         assert!(light.gap.is_zero());
-        assert_eq!(heavy == DiskPace::default(), fixed == Nothing);
+        assert_eq!(heavy.operations_per_second.is_none(), fixed == Nothing);
+        assert!(heavy.maintenance_bytes_per_second.is_some());
     }
 }
