@@ -23,7 +23,7 @@ pub(super) struct DiskBudgets {
     /// The time of the last report, and the total duration of the core's turns until then.
     last: (Instant, u64),
     fixed: Option<DiskShortage>,
-    /// The devices that were short of bytes at the last report.
+    /// The devices that were short of bytes at the last report, unless rounds had nothing to sync.
     short: Vec<u64>,
 }
 
@@ -64,7 +64,9 @@ impl DiskBudgets {
                 let pace = budget.report(now, id, &work);
                 tracing::trace!(target: "millstream::runtime::budgets", device, ?work, ?pace);
                 let is_short = pace.shortage == DiskShortage::Bytes;
-                self.short.extend(is_short.then_some(device));
+                // A shared sync also writes each changed index file, which outweighs the syncs of a
+                // checkpoint alone. A round still counts on sharing, or it could never afford to begin.
+                self.short.extend((is_short && !work.logs_whole).then_some(device));
                 DiskPace { shares_syncs: is_short && syncs.are_possible(device, now), ..pace }
             });
         }

@@ -48,6 +48,8 @@ pub struct DiskWork {
     pub(super) holds_maintenance: bool,
     /// Set while maintenance yields to a latency objective.
     pub(super) yields: bool,
+    /// Set while a heavy load's rounds sync no segments.
+    pub logs_whole: bool,
     /// The time covered by commits and rounds that took long.
     pub(super) waited: Duration,
 }

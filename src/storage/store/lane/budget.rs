@@ -31,6 +31,8 @@ pub(crate) struct Budget {
     round_begun: Instant,
     /// Until this time a heavy load is logged at once, and goes to its segments in whole chunks.
     pub(super) lacks_operations_until: Instant,
+    /// See [`DiskWork::logs_whole`].
+    pub(super) logs_whole: bool,
     scheduler: DiskScheduler,
     /// Until this time maintenance yields to a latency objective.
     pub(crate) yields_until: Instant,
@@ -48,6 +50,7 @@ impl Budget {
             behind_bytes: u64::MAX,
             round_begun: Instant::new(0),
             lacks_operations_until: Instant::new(0),
+            logs_whole: false,
             scheduler: DiskScheduler::new(config),
             yields_until: Instant::new(0),
             work: DiskWork::default(),
@@ -123,6 +126,19 @@ impl Budget {
         self.operations.available(now, self.saved_time(now))
     }
 
+    /// When the commit after one at `last_begun` may begin. Those of a heavy load that is logged take
+    /// a third of the operations at most. Its segments need as many, and small commits would waste them.
+    #[inline]
+    pub(super) fn commit_due(&self, last_begun: Instant) -> Instant {
+        let paid = self.operations.due(0);
+        if self.pace.shortage != DiskShortage::Operations {
+            return paid;
+        }
+        paid.max(
+            last_begun.after(self.operations.time_for(3 * DURABLE_OPERATIONS).min(self.pace.gap)),
+        )
+    }
+
     /// Pays for operations that begin now.
     #[inline]
     pub(super) fn spend(&mut self, operations: u64, now: Instant) {
@@ -182,6 +198,7 @@ impl Budget {
         DiskWork {
             holds_maintenance: self.scheduler.holds_maintenance(),
             yields: now < self.yields_until,
+            logs_whole: self.logs_whole,
             ..std::mem::take(&mut self.work)
         }
     }
@@ -189,6 +206,7 @@ impl Budget {
     /// `may_defer` means that the log and the tails have room for more bytes that no segment has yet.
     pub(super) fn follow(&mut self, now: Instant, pace: DiskPace, may_defer: bool) {
         let logs_all = pace.shortage == DiskShortage::Bytes && now < self.lacks_operations_until;
+        self.logs_whole &= pace.shortage == DiskShortage::Bytes;
         let shortage = if logs_all { DiskShortage::Operations } else { pace.shortage };
         self.pace = DiskPace { shortage, ..pace };
         self.scheduler.allowance.own = pace.maintenance_bytes_per_second;

@@ -43,7 +43,7 @@ pub(crate) struct CommitLog {
     /// Work that waits for commits, in LSN order.
     commits: VecDeque<Commit>,
     pace: Pace,
-    /// Set while a commit is due, but the disk has no operations to spare.
+    /// Set while a commit is due, but the budget has no operations to spare for it.
     awaits_credit: bool,
     commit_begun: Instant,
     /// Set after the device refused a commit. Appends are refused until it has free space.

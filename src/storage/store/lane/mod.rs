@@ -188,7 +188,10 @@ impl Lane {
     /// When a round or a delayed commit is due, or a background request gets credit.
     #[inline]
     pub(super) fn deadline(&self, may_commit: bool) -> Option<Instant> {
-        let commit = self.log.deadline(self.budget.operations.due(0)).filter(|_| may_commit);
+        let commit = self
+            .log
+            .deadline(self.budget.commit_due(self.log.commit_begun()))
+            .filter(|_| may_commit);
         let credit = self.budget.scheduler().deadline(self.log.awaits_commit());
         earlier(earlier(commit, credit), self.rounds.deadline())
     }
@@ -198,7 +201,7 @@ impl Lane {
     pub(super) fn begin_commit(&mut self, now: Now, is_stopping: bool, out: &mut Outputs) -> bool {
         let is_urgent = is_stopping || self.admission.lack().is_some();
         // A round has left the credit for its commits.
-        let is_paid = self.budget.operations.is_paid(now.instant)
+        let is_paid = self.budget.commit_due(self.log.commit_begun()) <= now.instant
             || self.rounds.queues.iter().any(|it| !self.log.has_settled(it.last_lsn));
         let has_begun =
             self.log.begin_commit(now.instant, is_paid, is_urgent, &mut self.index.queue(out));

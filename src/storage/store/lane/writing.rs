@@ -8,7 +8,7 @@
 
 use super::budget::ROUND_TIME_MAX;
 use super::cadence::SyncRound;
-use super::round::{RoundPlan, RoundTerms, is_ripe, light_load_bytes, patience};
+use super::round::{RoundPlan, RoundTerms, SHARED_SYNCS_MIN, is_ripe, light_load_bytes, patience};
 use super::rounds::{DeferredPartition, RoundState, SyncGroup};
 use super::{Handovers, Lack, Lane};
 use crate::io::BLOCK_BYTES;
@@ -156,6 +156,10 @@ impl Lane {
         // The syncs on another disk are not the budget's.
         let is_free = queue.is_on_other_disk;
         terms.limit = terms.limit.filter(|_| !is_free);
+        // Syncs that a disk can barely afford save little, and each return to them writes the indexes.
+        if let Some(limit) = terms.limit.as_mut().filter(|_| self.budget.logs_whole) {
+            limit.operations_per_second /= 2;
+        }
         let operations = if is_free { u64::MAX } else { self.budget.available_operations(now) };
         let RoundPlan { synced: count, gaining, lacks_operations } =
             terms.plan(operations, &mut waiting);
@@ -165,8 +169,9 @@ impl Lane {
             self.budget.lacks_operations_until = now.after(ROUND_TIME_MAX);
         }
         if lacks_operations || gaining == 0 && round_bytes >= config.wal.commit_bytes_max {
-            queue.logs_until = now.after(ROUND_TIME_MAX);
+            (queue.logs_until, self.budget.logs_whole) = (now.after(ROUND_TIME_MAX), true);
         }
+        self.budget.logs_whole &= count < SHARED_SYNCS_MIN;
         let (synced, logged) = waiting.split_at(count);
         self.rounds.is_streaming &= round_bytes >= light_load_bytes(config.sync_bytes) && count > 0;
         queue.begin(now);

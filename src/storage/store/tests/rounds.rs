@@ -2,6 +2,7 @@
 //! later.
 
 use super::*;
+use crate::partition::ReplicaRole;
 
 struct Busy {
     world: World,
@@ -216,6 +217,7 @@ fn default_batches(mut world: World) -> (u64, u64) {
 fn limit_operations(world: &mut World, operations: u64) {
     let pace = DiskPace {
         operations_per_second: core::num::NonZeroU64::new(operations),
+        gap: Duration::ZERO,
         ..*world.first_lane().budget().pace()
     };
     world.store.pace_disks(world.now.instant, &mut |_, _| pace);
@@ -274,6 +276,69 @@ fn a_heavy_load_is_logged_at_once_only_while_its_disk_has_no_operations_for_sync
         (0..20).filter(|_| is_deferred()).count()
     };
     assert_eq!([3000, 300, 3000, 3000].map(&mut deferred_turns), [20, 3, 13, 20]);
+}
+
+#[test]
+fn a_lane_reports_that_it_logs_a_heavy_load_until_syncs_are_cheap_or_the_load_ends() {
+    let mut world = with_real_sizes(Durability::Disk, DiskShortage::Bytes);
+    let mut number = 0;
+    let mut logs_whole = |(shortage, operations_per_second)| {
+        let assumed = Some(DiskRates { bytes_per_second: 60_000_000, operations_per_second });
+        let pace = DiskPace { shortage, assumed, shares_syncs: true, ..DiskPace::default() };
+        world.now.instant = world.now.instant.after(Duration::from_secs(1));
+        world.store.pace_disks(world.now.instant, &mut |_, _| pace);
+        for _ in 0..16 {
+            world.append_of(100 + i64::from(number), number % 16, 0, &[7; 15_600]);
+            number += 1;
+        }
+        world.settle();
+        let mut reported = DiskWork::default();
+        world.store.pace_disks(world.now.instant, &mut |_, work| {
+            reported = *work;
+            pace
+        });
+        reported.logs_whole
+    };
+    let (heavy, light) = (DiskShortage::Bytes, DiskShortage::Nothing);
+    let steps = [700, 300, 700, 3000, 300].map(|operations| (heavy, operations));
+    assert_eq!(steps.map(&mut logs_whole), [false, true, true, false, true]);
+    assert!(!logs_whole((light, 300)));
+}
+
+/// Returns the commits for 100 ms of a default batch in each millisecond, with a gap of 12 ms.
+fn commits_of_steady_batches(shortage: DiskShortage, operations: u64, role: ReplicaRole) -> u64 {
+    let mut world = with_real_sizes(Durability::Disk, shortage);
+    let (operations_per_second, gap) =
+        (core::num::NonZeroU64::new(operations), Duration::from_millis(12));
+    let pace = DiskPace { shortage, operations_per_second, gap, ..DiskPace::default() };
+    world.store.pace_disks(world.now.instant, &mut |_, _| pace);
+    // A first burst shows that the clients could have more in flight.
+    for number in 0..32 {
+        world.append_of(1000 + i64::from(number), number % 16, 0, &[7; 15_600]);
+    }
+    world.settle();
+    world.store.partition_mut(0).replica.role = role;
+    let before = world.store.wal().written().0;
+    for number in 0..100 {
+        world.now.instant = world.now.instant.after(Duration::from_millis(1));
+        assert_eq!(world.append_of(100 + number, 0, 0, &[7; 15_600]), Outcome::Pending);
+        world.settle();
+    }
+    world.store.wal().written().0 - before
+}
+
+#[test]
+fn the_commits_of_a_heavy_load_that_is_logged_leave_most_operations_to_its_segments() {
+    let commits = |operations| {
+        commits_of_steady_batches(DiskShortage::Operations, operations, ReplicaRole::Standalone)
+    };
+    assert_eq!([0, 600].map(commits), [100, 10]);
+}
+
+#[test]
+fn the_rounds_of_a_follower_gather_half_as_long() {
+    let commits = |role| commits_of_steady_batches(DiskShortage::Bytes, 0, role);
+    assert_eq!([ReplicaRole::Standalone, ReplicaRole::Follower].map(commits), [8, 16]);
 }
 
 #[test]
