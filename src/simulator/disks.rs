@@ -221,6 +221,9 @@ impl Disks {
 
     /// Copies a directory recursively to other disks, as a backup does.
     pub(super) fn copy_to(&mut self, target: &mut Self, directory: &FileName) {
+        // Records without timestamps age from the time of their file.
+        let now = self.all().map(|disk| disk.clock).max().unwrap_or_default();
+        target.all().for_each(|disk| disk.clock = now);
         let DiskDone::Listed(entries) = self.perform(DiskOp::List { path: directory.clone() })
         else {
             unreachable!("a listing")
