@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::io::simulated::{DiskCounts, SimDisk, disk_of};
-use crate::io::{DiskDone, DiskError, DiskOp, DiskResult, EntryKind, FileHandle, FileName};
+use crate::io::{
+    DiskDone, DiskError, DiskOp, DiskResult, EntryKind, FileHandle, FileName, OpenMode,
+};
 use crate::prng::Prng;
 use crate::types::Timestamp;
 
@@ -221,7 +223,6 @@ impl Disks {
 
     /// Copies a directory recursively to other disks, as a backup does.
     pub(super) fn copy_to(&mut self, target: &mut Self, directory: &FileName) {
-        // Records without timestamps age from the time of their file.
         let now = self.all().map(|disk| disk.clock).max().unwrap_or_default();
         target.all().for_each(|disk| disk.clock = now);
         let DiskDone::Listed(entries) = self.perform(DiskOp::List { path: directory.clone() })
@@ -236,7 +237,13 @@ impl Disks {
             } else if let DiskDone::Bytes(bytes) =
                 self.perform(DiskOp::ReadFile { path: path.clone(), bytes_max: u64::MAX })
             {
-                target.perform(DiskOp::WriteFile { path, bytes });
+                let len = bytes.len() as u64;
+                target.perform(DiskOp::WriteFile { path: path.clone(), bytes });
+                // This dates the file, from which records without timestamps age.
+                let open = DiskOp::Open { path, mode: OpenMode::Buffered, create: false };
+                if let DiskDone::Opened { file, .. } = target.perform(open) {
+                    target.perform(DiskOp::SetLength { file, len });
+                }
             }
         }
         target.perform(DiskOp::SyncDirectory { path: directory.clone() });
