@@ -1,11 +1,9 @@
 //! An exhaustive model of commits that wait for a majority of disks, and of the elections that
-//! they need. The broker does not have this rule yet: its commits wait for all in-sync disks.
+//! they need: docs/disk-quorum.md.
 //!
-//! A record is committed when every in-sync replica has it in memory, and two of them on disk. A
-//! leader that is alone in sync needs only its own disk. An in-sync or eligible replica that has not
-//! crashed therefore has every committed record, and is elected as in Kafka. If there is none, the
-//! controller asks a majority for their logs, and elects the most complete one. [`Guard`] lists the
-//! conditions under which that is safe.
+//! While the disk quorum is open, a record is committed when every in-sync replica has it in memory,
+//! and two of them on disk. An in-sync replica is elected as in Kafka. If there is none, the
+//! controller asks a majority for their logs. [`Guard`] lists the conditions under which that is safe.
 //!
 //! A disk that is put back to an earlier state looks like a crash, and breaks the rule.
 //!
@@ -88,23 +86,26 @@ fn each_guard_is_needed() {
     for (guard, model) in [
         (CommitAwaitsAllMemories, plain),
         (CommitAwaitsDisks, plain),
-        (SoleWriterIsRecorded, alone),
+        (SoleWriterClosesFirst, alone),
         (CommitAwaitsJoining, DEFAULT),
-        (InStepFollowsRecords, Model { epochs: 2, ..plain }),
-        (DiskCountsInStep, Model { endings: &[Crash], ..deposed }),
+        (CommitAwaitsClosing, plain),
+        (ClosesFromDisks, plain),
+        (CloseCoversEarlierLeaders, Model { epochs: 2, ..plain }),
+        (CloseEndsEligibility, plain),
+        (TruncatesOnDisk, Model { epochs: 2, ..plain }),
         (JoinsFromDisk, alone),
-        (JoinNamesBrokerEpoch, DEFAULT),
+        (JoinNamesBrokerEpoch, Model { endings: &[LostDisk], ..DEFAULT }),
         (CrashEndsCandidacy, plain),
-        (UnfinishedStopIsCrash, Model { endings: &[Unfinished], ..plain }),
+        (AnyStopEndsCandidacy, Model { endings: &[Unfinished], ..plain }),
         (ElectionAwaitsMajority, plain),
-        (ElectionAwaitsSoleWriter, alone),
-        (ElectionComparesEpochInStep, deposed),
+        (ElectionBeginsWithLastInSync, deposed),
+        (ElectionTakesContinuation, plain),
         (EmptiedDiskIsNoWitness, Model { endings: &[LostDisk], ..plain }),
-        (DiscardedLogIsNoWitness, Model { endings: &[Crash, LostDisk], ..plain }),
+        (MemberKeepsItsLog, Model { endings: &[Crash, LostDisk], ..plain }),
         (ReportNamesEpochs, plain),
         (ReportsFromDisk, Model { epochs: 2, has_joins: false, ..alone }),
         (ReportsAtRest, Model { epochs: 2, ..plain }),
-        (WatermarkFollowsRecords, Model { epochs: 2, has_watermarks: true, ..plain }),
+        (WatermarkFollowsRecords, Model { has_watermarks: true, ..plain }),
     ] {
         let found = first_fault(&Model { without: Some(guard), ..model });
         let (fault, story) = found.unwrap_or_else(|| panic!("{guard:?} guards nothing"));
@@ -115,11 +116,14 @@ fn each_guard_is_needed() {
 }
 
 #[test]
-fn any_two_replicas_resume_after_a_power_cut_if_two_were_in_sync() {
+fn any_two_replicas_resume_after_a_power_cut() {
     for in_sync_min in [1, 2] {
         let model = Model { in_sync_min, ..DEFAULT };
         let is_stuck = |state: &State| {
-            state.controller.in_sync.count() >= 2 && !model.outlasts_power_cut(state)
+            // With a minimum of 1 and a closed disk quorum, the last in-sync replica is needed.
+            let is_promised = state.controller.is_open
+                || in_sync_min == 2 && state.controller.in_sync.count() >= 2;
+            is_promised && !model.outlasts_power_cut(state)
         };
         assert_eq!(search(&model, is_stuck), None);
     }

@@ -6,7 +6,9 @@
 //! learns that it leads has the latest metadata; it can then fall behind. A leader gives a
 //! request to the controller up only once that request can no longer be accepted.
 
-use crate::state::{Epoch, Leadership, Log, MAJORITY, REPLICAS, Replica, Set, State};
+use crate::state::{
+    Controller, Epoch, Leadership, Log, MAJORITY, ORDERS, REPLICAS, Replica, Set, State,
+};
 
 /// The parts of the rule. The check can leave out any one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -15,33 +17,38 @@ pub(crate) enum Guard {
     CommitAwaitsAllMemories,
     /// A commit also waits for two in-sync disks, which are a majority of the replicas.
     CommitAwaitsDisks,
-    /// One disk is enough only after the controller has recorded the leader as the sole writer.
-    /// Fencing alone does not make one, or a power cut would leave one node indispensable.
-    SoleWriterIsRecorded,
+    /// A leader that is alone in sync commits only once the controller has closed the disk quorum.
+    SoleWriterClosesFirst,
     /// A replica counts as in sync from the leader's request to add it.
     CommitAwaitsJoining,
-    /// A disk counts only once it has stored that it is in step with the leader's epoch.
-    DiskCountsInStep,
-    /// The epoch in step never reaches the disk before the records with which its leader began.
-    InStepFollowsRecords,
+    /// A commit waits for all in-sync disks from the leader's request to close the disk quorum.
+    CommitAwaitsClosing,
+    /// That request waits until all in-sync disks have the committed records.
+    ClosesFromDisks,
+    /// Those include all that the leader began with.
+    CloseCoversEarlierLeaders,
+    /// An eligible replica may have them only in memory, so closing ends its eligibility.
+    CloseEndsEligibility,
+    /// A truncation is on disk before the follower copies further records.
+    TruncatesOnDisk,
     /// A replica joins the in-sync set with all committed records on its disk.
     JoinsFromDisk,
     /// A request to add a replica fails if that replica has registered again (KIP-903).
     JoinNamesBrokerEpoch,
-    /// After a crash, even the last in-sync replica is neither in sync nor eligible.
+    /// After a crash, a member of an open disk quorum is neither in sync nor eligible.
     CrashEndsCandidacy,
-    /// A stop that could not finish its writes counts as a crash.
-    UnfinishedStopIsCrash,
-    /// An election by logs waits for the reports of a majority.
+    /// The same holds after a stop, which may not have finished its writes.
+    AnyStopEndsCandidacy,
+    /// An election by logs waits for the reports of a majority, or of an eligible replica.
     ElectionAwaitsMajority,
-    /// That election also waits for a replica that may have committed alone.
-    ElectionAwaitsSoleWriter,
-    /// That election compares the last epoch in step and then the length, not the last record's epoch.
-    ElectionComparesEpochInStep,
-    /// A replica that has lost its disk reports nothing until it has been in sync again.
+    /// That election begins with the member that was in sync last, and not with the latest record.
+    ElectionBeginsWithLastInSync,
+    /// It takes another member if that one's log continues the best so far.
+    ElectionTakesContinuation,
+    /// The report of a member that has lost its disk does not count.
     EmptiedDiskIsNoWitness,
-    /// The same holds for a follower that discards its log, though it does not register again.
-    DiscardedLogIsNoWitness,
+    /// A follower discards its log only if it is no member.
+    MemberKeepsItsLog,
     /// A report counts only in the broker epoch and the leader epoch in which it was made.
     ReportNamesEpochs,
     /// A replica syncs its log before it reports it.
@@ -65,11 +72,11 @@ pub(crate) enum Step {
     Appends,
     Syncs,
     DiscardsLog,
-    /// This step and the next two are possible only without their guards.
+    /// This step and the next are possible only without their guards.
     StoresWatermark,
-    StoresEpoch,
     LeavesOldReport,
-    IsRecordedAsSoleWriter,
+    HasQuorumOpened,
+    ProposesClosing,
     Commits,
     /// Takes one record or one truncation from a leader, and acknowledges.
     Copies {
@@ -98,7 +105,7 @@ pub(crate) enum Step {
 pub(crate) enum Fault {
     /// A replica leads, or can be elected, without the acknowledged record.
     Loss,
-    /// A replica has another record than the acknowledged one below its high watermark.
+    /// A replica lacks the acknowledged record below its high watermark.
     ServesOtherRecord,
 }
 
@@ -123,10 +130,10 @@ impl Model {
     /// Each step that can change the state, with its replica and its result.
     pub(crate) fn steps(&self, state: &State) -> Vec<(usize, Step, State)> {
         use Step::*;
-        let own = [Appends, Syncs, DiscardsLog, Commits, LearnsMetadata];
-        let wrong = [StoresWatermark, StoresEpoch, LeavesOldReport];
+        let own = [Appends, Syncs, DiscardsLog, ProposesClosing, Commits, LearnsMetadata];
+        let wrong = [StoresWatermark, LeavesOldReport];
         let decided =
-            [HasProposalAccepted, IsRecordedAsSoleWriter, IsFenced, DropsAllFollowers, IsElected];
+            [HasProposalAccepted, HasQuorumOpened, IsFenced, DropsAllFollowers, IsElected];
         let leaders = REPLICAS.into_iter().filter(|at| state.replicas[*at].leadership.is_some());
         let steps = (own.into_iter().chain(wrong).chain(decided))
             .chain(self.endings.iter().copied().map(Restarts))
@@ -161,20 +168,17 @@ impl Model {
                 require(!self.has(Guard::WatermarkFollowsRecords))?;
                 disk.is_committed = memory.is_committed;
             }
-            Step::StoresEpoch => {
-                require(!self.has(Guard::InStepFollowsRecords))?;
-                disk.in_step = memory.in_step;
-            }
             Step::LeavesOldReport => {
                 require(!self.has(Guard::ReportNamesEpochs) && state.controller.leader.is_empty())?;
                 *old_report = Some(*disk);
             }
             Step::DiscardsLog => self.discard(state, at)?,
-            Step::IsRecordedAsSoleWriter => {
-                leadership.filter(|known| known.may_alter && known.in_sync == Set::of(at))?;
-                require(self.in_sync_min == 1)?;
-                state.controller.sole_writer = Set::of(at);
+            Step::HasQuorumOpened => {
+                leadership.filter(|it| it.may_alter && !it.is_open && it.awaited() == Set::ALL)?;
+                self.set_in_sync(state, Set::ALL);
+                state.controller.is_open = true;
             }
+            Step::ProposesClosing => self.propose_closing(state, at)?,
             Step::DropsAllFollowers => {
                 leadership.filter(|known| known.may_alter)?;
                 self.set_in_sync(state, Set::of(at));
@@ -184,11 +188,14 @@ impl Model {
             Step::Acknowledges { leader } => self.acknowledge(state, at, leader)?,
             Step::IsProposedToJoin { leader } => self.propose_join(state, at, leader)?,
             Step::HasProposalAccepted => {
-                let known =
-                    leadership.filter(|known| known.may_alter && !known.joining.is_empty())?;
+                let known = leadership.filter(|known| known.may_alter)?;
+                require(known.is_closing || !known.joining.is_empty())?;
                 self.set_in_sync(state, known.awaited());
+                if known.is_closing {
+                    self.close(state);
+                }
             }
-            Step::LearnsMetadata => learn(state, at),
+            Step::LearnsMetadata => self.learn(state, at),
             Step::IsFenced => self.fence(state, at),
             Step::Restarts(ending) => self.restart(state, at, ending),
             Step::IsElected => {
@@ -197,53 +204,75 @@ impl Model {
             }
             Step::IsElectedByLogs { witnesses } => {
                 require(may_elect && self.winners(state, witnesses).has(at))?;
-                witnesses.members().for_each(|witness| self.report(state, witness));
-                (state.controller.in_sync, state.controller.eligible) = Default::default();
-                self.elect(state, at);
+                self.elect_by_logs(state, at, witnesses);
             }
         }
         Some(())
     }
 
-    /// Whether a replica's disk counts toward a commit of the watched record in its epoch.
-    fn is_durable(&self, Replica { memory, disk, epoch, .. }: &Replica) -> bool {
+    /// Whether a replica's disk has the watched record of its memory.
+    fn is_durable(&self, Replica { memory, disk, .. }: &Replica) -> bool {
         disk.shared_records(memory) > self.watched
-            && (disk.in_step == *epoch || !self.has(Guard::DiskCountsInStep))
+    }
+
+    /// The replicas that have the watched record on disk, as far as a leader knows.
+    fn known_disks(&self, state: &State, at: usize) -> Set {
+        let leader = &state.replicas[at];
+        let own = if self.is_durable(leader) { Set::of(at) } else { Set::default() };
+        leader.leadership.unwrap_or_default().durable.with(own)
     }
 
     fn commit(&self, state: &mut State, at: usize) -> Option<()> {
+        let disks = self.known_disks(state, at);
         let leader = &mut state.replicas[at];
         let known = leader.leadership?;
         let awaited =
             if self.has(Guard::CommitAwaitsJoining) { known.awaited() } else { known.in_sync };
         require(state.acknowledged == 0)?;
-        let own = if self.is_durable(leader) { Set::of(at) } else { Set::default() };
         let has_memories = known.received.with(Set::of(at)).covers(awaited);
-        let is_alone =
-            awaited.count() == 1 && (known.writes_alone || !self.has(Guard::SoleWriterIsRecorded));
-        let has_disks =
-            known.durable.with(own).within(awaited).count() >= if is_alone { 1 } else { MAJORITY };
+        let has_majority = disks.within(known.in_sync).count() >= MAJORITY
+            || disks.covers(awaited) && !self.has(Guard::SoleWriterClosesFirst)
+            || !self.has(Guard::CommitAwaitsDisks);
+        let needs_all = !known.is_open || known.is_closing && self.has(Guard::CommitAwaitsClosing);
         require(leader.memory.len() > self.watched && known.in_sync.count() >= self.in_sync_min)?;
         require(has_memories || !self.has(Guard::CommitAwaitsAllMemories))?;
-        require(has_disks || !self.has(Guard::CommitAwaitsDisks))?;
+        require((has_majority || !known.is_open) && (disks.covers(awaited) || !needs_all))?;
         leader.leadership = Some(Leadership { has_committed: true, ..known });
         leader.memory.is_committed = self.has_watermarks;
         state.acknowledged = leader.memory.records[self.watched];
         Some(())
     }
 
+    fn propose_closing(&self, state: &mut State, at: usize) -> Option<()> {
+        let disks = self.known_disks(state, at);
+        let known = state.replicas[at].leadership.as_mut().filter(|known| known.is_open)?;
+        let may_be_committed = known.has_committed
+            || known.has_inherited && self.has(Guard::CloseCoversEarlierLeaders);
+        let is_safe = !may_be_committed || disks.covers(known.awaited());
+        require(is_safe || !self.has(Guard::ClosesFromDisks))?;
+        known.is_closing = true;
+        Some(())
+    }
+
+    fn close(&self, state: &mut State) {
+        let controller = &mut state.controller;
+        (controller.is_open, controller.ranks, controller.emptied) = Default::default();
+        if self.has(Guard::CloseEndsEligibility) {
+            controller.eligible = Set::default();
+        }
+    }
+
     fn copy(&self, state: &mut State, at: usize, leader: usize) -> Option<()> {
-        let Replica { memory: source, epoch, .. } = follow(state, at, leader)?;
-        let log = &mut state.replicas[at].memory;
+        let source = follow(state, at, leader)?.memory;
+        let Replica { memory: log, disk, .. } = &mut state.replicas[at];
         let shared = log.shared_records(&source);
         if shared < log.len() {
             log.records[shared..].fill(0);
-        } else if shared < source.len() && (log.in_step == epoch || source.records[shared] < epoch)
-        {
+            if self.has(Guard::TruncatesOnDisk) {
+                *disk = *log;
+            }
+        } else if shared < source.len() {
             log.records[shared] = source.records[shared];
-        }
-        if source.records.get(log.len()).is_none_or(|next| [0, epoch].contains(next)) {
-            log.in_step = epoch;
         }
         log.is_committed |= source.is_committed && log.len() > self.watched;
         self.acknowledge(state, at, leader)
@@ -263,10 +292,13 @@ impl Model {
     fn propose_join(&self, state: &mut State, at: usize, leader: usize) -> Option<()> {
         require(self.has_joins)?;
         self.acknowledge(state, at, leader)?;
-        let Replica { memory, disk, epoch, .. } = state.replicas[at];
+        let Replica { memory, disk, .. } = state.replicas[at];
         let known = state.replicas[leader].leadership.as_mut()?;
         let log = if self.has(Guard::JoinsFromDisk) { disk } else { memory };
-        require(log.in_step == epoch && (log.len() > self.watched || !known.has_committed))?;
+        require(
+            log.shared_records(&memory) > self.watched
+                || !(known.has_committed || known.has_inherited),
+        )?;
         require(known.joining.is_empty() && !known.in_sync.has(at))?;
         known.joining = Set::of(at);
         Some(())
@@ -279,14 +311,12 @@ impl Model {
         } else {
             controller.eligible = controller.eligible.with(controller.in_sync).without(in_sync);
         }
-        // A replica that joins or succeeds the sole writer has all its records on disk.
-        if in_sync.count() >= MAJORITY {
-            controller.sole_writer = Set::default();
-        } else if !in_sync.is_empty() && !controller.sole_writer.is_empty() {
-            controller.sole_writer = in_sync;
+        if controller.is_open {
+            let key = |at: usize| (!in_sync.has(at)).then_some(controller.ranks[at]);
+            controller.ranks = REPLICAS
+                .map(|at| REPLICAS.into_iter().filter(|it| key(*it) < key(at)).count() as u8);
         }
         controller.in_sync = in_sync;
-        controller.emptied = controller.emptied.without(in_sync);
         controller.leader = controller.leader.within(in_sync);
         for known in state.replicas.iter_mut().filter_map(|replica| replica.leadership.as_mut()) {
             known.may_alter = false;
@@ -306,40 +336,39 @@ impl Model {
         require(!leaders.any(|known| known.may_alter && known.joining.has(at)))?;
         require(!controller.in_sync.with(controller.eligible).has(at))?;
         require(self.endings.contains(&Ending::LostDisk) && replicas[at].leadership.is_none())?;
+        require(!controller.is_open || !self.has(Guard::MemberKeepsItsLog))?;
         (replicas[at].memory, replicas[at].disk) = Default::default();
-        if self.has(Guard::DiscardedLogIsNoWitness) {
-            controller.emptied = controller.emptied.with(Set::of(at));
-        }
         Some(())
     }
 
     /// Whether any two replicas are enough for an election once all three have lost power.
     pub(crate) fn outlasts_power_cut(&self, state: &State) -> bool {
-        REPLICAS.into_iter().all(|first| {
+        ORDERS.into_iter().all(|order| {
             let mut state = *state;
-            REPLICAS.into_iter().for_each(|next| self.fence(&mut state, (first + next) % 3));
-            self.witnesses(&state).filter(|set| set.count() == MAJORITY).count() == 3
+            order.into_iter().for_each(|at| self.restart(&mut state, at, Ending::Crash));
+            Set::each().filter(|pair| pair.count() == MAJORITY).all(|pair| {
+                !candidates(&state).within(pair).is_empty()
+                    || self.witnesses(&state).any(|it| it == pair)
+            })
         })
     }
 
     fn restart(&self, state: &mut State, at: usize, ending: Ending) {
         let Replica { memory, disk, old_report, .. } = state.replicas[at];
+        let is_closed = !state.controller.is_open;
         let (log, is_trusted) = match ending {
-            Ending::Clean => (memory, true),
-            Ending::Unfinished => (disk, !self.has(Guard::UnfinishedStopIsCrash)),
-            Ending::Crash => {
-                let is_last = state.controller.in_sync == Set::of(at);
-                (disk, is_last && !self.has(Guard::CrashEndsCandidacy))
-            }
+            Ending::Clean => (memory, is_closed || !self.has(Guard::AnyStopEndsCandidacy)),
+            Ending::Unfinished => (disk, is_closed || !self.has(Guard::AnyStopEndsCandidacy)),
+            Ending::Crash => (disk, is_closed || !self.has(Guard::CrashEndsCandidacy)),
             Ending::LostDisk => (Log::default(), false),
         };
         state.replicas[at] = Replica { memory: log, disk: log, old_report, ..Replica::default() };
         self.fence(state, at);
-        learn(state, at);
+        self.learn(state, at);
         if !is_trusted {
             state.controller.eligible = state.controller.eligible.without(Set::of(at));
         }
-        if ending == Ending::LostDisk && self.has(Guard::EmptiedDiskIsNoWitness) {
+        if ending == Ending::LostDisk && !is_closed && self.has(Guard::EmptiedDiskIsNoWitness) {
             state.controller.emptied = state.controller.emptied.with(Set::of(at));
         }
         for known in state.replicas.iter_mut().filter_map(|replica| replica.leadership.as_mut()) {
@@ -353,35 +382,75 @@ impl Model {
         state.controller.epoch += 1;
     }
 
-    /// The sets of replicas whose reports are enough for an election by logs. That election does not
+    /// The winner has all committed records on its disk, and so has a witness with the same log.
+    fn elect_by_logs(&self, state: &mut State, at: usize, witnesses: Set) {
+        let is_equal = |it: &usize| reported(state, *it).records == reported(state, at).records;
+        let equals =
+            witnesses.members().filter(is_equal).map(Set::of).fold(Set::default(), Set::with);
+        witnesses.members().for_each(|witness| self.report(state, witness));
+        self.close(state);
+        state.controller.eligible = equals;
+        self.elect(state, at);
+    }
+
+    /// The sets of members whose reports are enough for an election by logs. That election does not
     /// wait for eligible replicas, since a fenced one may never return.
     fn witnesses(&self, state: &State) -> impl Iterator<Item = Set> {
         let controller = state.controller;
+        let needed = if self.has(Guard::ElectionAwaitsMajority) { MAJORITY } else { 1 };
         Set::each().filter(move |witnesses| {
-            controller.in_sync.is_empty()
+            controller.is_open
+                && controller.in_sync.is_empty()
                 && witnesses.within(controller.emptied).is_empty()
-                && (witnesses.count() >= MAJORITY || !self.has(Guard::ElectionAwaitsMajority))
-                && (witnesses.covers(controller.sole_writer)
-                    || !self.has(Guard::ElectionAwaitsSoleWriter))
+                && (witnesses.count() >= needed
+                    || !witnesses.within(controller.eligible).is_empty())
         })
     }
 
-    /// The witnesses with the most complete log.
+    /// The witnesses that can win. Members of one rank may be in any order.
     fn winners(&self, state: &State, witnesses: Set) -> Set {
-        let rank =
-            |at: usize| match state.replicas[at].old_report.unwrap_or(state.replicas[at].memory) {
-                log if self.has(Guard::ElectionComparesEpochInStep) => (log.in_step, log.len()),
-                log => (log.records.into_iter().max().unwrap_or(0), log.len()),
-            };
-        let best = witnesses.members().map(rank).max();
-        let winners = witnesses.members().filter(|at| Some(rank(*at)) == best);
+        let Controller { ranks, eligible, .. } = state.controller;
+        let is_better = |next: Log, best: Log| match self.has(Guard::ElectionBeginsWithLastInSync) {
+            true => next.shared_records(&best) == best.len() && next.len() > best.len(),
+            false => (next.last_epoch(), next.len()) > (best.last_epoch(), best.len()),
+        };
+        let orders = ORDERS
+            .into_iter()
+            .filter(|it| it.is_sorted_by_key(|at| (!eligible.has(*at), ranks[*at])));
+        let winners = orders.filter_map(|order| {
+            order.into_iter().filter(|at| witnesses.has(*at)).reduce(|best, next| {
+                let wins = is_better(reported(state, next), reported(state, best));
+                if wins && self.has(Guard::ElectionTakesContinuation) { next } else { best }
+            })
+        });
         winners.map(Set::of).fold(Set::default(), Set::with)
+    }
+
+    /// A leader also learns by this that its proposal was accepted or refused.
+    fn learn(&self, State { replicas, controller, .. }: &mut State, at: usize) {
+        let replica = &mut replicas[at];
+        // The end of a leadership is known to have ended its epoch.
+        let epoch = controller.epoch + Epoch::from(controller.leader.is_empty());
+        let new = Leadership {
+            has_inherited: replica.memory.len() > self.watched,
+            ..Leadership::default()
+        };
+        let earlier = replica.leadership.filter(|_| replica.epoch == epoch).unwrap_or(new);
+        replica.epoch = epoch;
+        replica.leadership = (controller.leader.has(at)).then_some(Leadership {
+            in_sync: controller.in_sync,
+            joining: Set::default(),
+            may_alter: true,
+            is_open: controller.is_open,
+            is_closing: false,
+            ..earlier
+        });
     }
 
     /// A witness takes no step between its report and the election, so both are one step.
     fn report(&self, state: &mut State, at: usize) {
         if self.has(Guard::ReportsAtRest) {
-            learn(state, at);
+            self.learn(state, at);
         }
         if self.has(Guard::ReportsFromDisk) {
             state.replicas[at].disk = state.replicas[at].memory;
@@ -392,9 +461,8 @@ impl Model {
     /// be elected as the leader, so it reaches one epoch further than the steps do.
     pub(crate) fn fault(&self, state: &State) -> Option<Fault> {
         let record = |at: usize| state.replicas[at].memory.records[self.watched];
-        let serves_other = |at: usize| {
-            state.replicas[at].memory.is_committed && ![0, state.acknowledged].contains(&record(at))
-        };
+        let serves_other =
+            |at: usize| state.replicas[at].memory.is_committed && record(at) != state.acknowledged;
         if state.acknowledged == 0 {
             return None;
         }
@@ -413,7 +481,15 @@ fn require(condition: bool) -> Option<()> {
 
 /// The replicas that the controller may elect without asking for logs. The leader is one of them.
 fn candidates(State { controller, .. }: &State) -> Set {
-    if controller.in_sync.is_empty() { controller.eligible } else { controller.in_sync }
+    if controller.in_sync.is_empty() && !controller.is_open {
+        controller.eligible
+    } else {
+        controller.in_sync
+    }
+}
+
+fn reported(state: &State, at: usize) -> Log {
+    state.replicas[at].old_report.unwrap_or(state.replicas[at].memory)
 }
 
 /// Makes a replica follow `leader`, which may have been deposed, and returns that leader.
@@ -422,25 +498,4 @@ fn follow(state: &mut State, at: usize, leader: usize) -> Option<Replica> {
     require(at != leader && follower.epoch <= source.epoch)?;
     (follower.epoch, follower.leadership) = (source.epoch, None);
     Some(source)
-}
-
-/// A leader also learns by this that its proposal was accepted or refused.
-fn learn(State { replicas, controller, .. }: &mut State, at: usize) {
-    let replica = &mut replicas[at];
-    // The end of a leadership is known to have ended its epoch.
-    let epoch = controller.epoch + Epoch::from(controller.leader.is_empty());
-    let earlier = replica.leadership.filter(|_| replica.epoch == epoch).unwrap_or_default();
-    let (in_sync, joining) = (controller.in_sync, Set::default());
-    let writes_alone = controller.sole_writer.has(at);
-    replica.epoch = epoch;
-    replica.leadership = (controller.leader.has(at)).then_some(Leadership {
-        in_sync,
-        joining,
-        may_alter: true,
-        writes_alone,
-        ..earlier
-    });
-    if replica.leadership.is_some() {
-        replica.memory.in_step = epoch;
-    }
 }

@@ -6,6 +6,8 @@
 use std::array;
 
 pub(crate) const REPLICAS: [usize; 3] = [0, 1, 2];
+pub(crate) const ORDERS: [[usize; 3]; 6] =
+    [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]];
 pub(crate) const MAJORITY: u32 = 2;
 pub(crate) const RECORDS_MAX: usize = 2;
 
@@ -65,13 +67,11 @@ impl Set {
 }
 
 /// A replica's log, in memory or on its disk. A disk holds an earlier state of the memory, since
-/// appends, truncations and `in_step` reach it in their order.
+/// changes reach it in their order.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct Log {
     /// The epoch of the record at each offset. An epoch has one leader, so it identifies the record.
     pub(crate) records: [Epoch; RECORDS_MAX],
-    /// The last epoch in which this log had all the records with which that epoch's leader began.
-    pub(crate) in_step: Epoch,
     /// Whether the log's high watermark is beyond the watched offset.
     pub(crate) is_committed: bool,
 }
@@ -79,6 +79,10 @@ pub(crate) struct Log {
 impl Log {
     pub(crate) fn len(&self) -> usize {
         self.records.iter().take_while(|epoch| **epoch > 0).count()
+    }
+
+    pub(crate) fn last_epoch(&self) -> Epoch {
+        self.records.into_iter().max().unwrap_or(0)
     }
 
     /// The number of records at the start that both logs have.
@@ -96,9 +100,12 @@ pub(crate) struct Leadership {
     /// Whether the controller would take the request: the partition epoch is still the leader's,
     /// and a joining replica has not registered again.
     pub(crate) may_alter: bool,
-    /// Whether its metadata names it as the sole writer.
-    pub(crate) writes_alone: bool,
+    /// Whether its metadata shows an open disk quorum, and whether it has asked to close that.
+    pub(crate) is_open: bool,
+    pub(crate) is_closing: bool,
     pub(crate) has_committed: bool,
+    /// Whether it began with the watched record, which an earlier leader may have committed.
+    pub(crate) has_inherited: bool,
     /// The followers whose last fetch said that they have the watched record, and have it on disk.
     pub(crate) received: Set,
     pub(crate) durable: Set,
@@ -128,11 +135,13 @@ pub(crate) struct Controller {
     /// Empty, or one replica.
     pub(crate) leader: Set,
     pub(crate) in_sync: Set,
-    /// The replicas that left an in-sync set too small to commit, and have not crashed (KIP-966).
+    /// The replicas that left an in-sync set too small to commit, and have lost nothing (KIP-966).
     pub(crate) eligible: Set,
-    /// The replica whose disk may be the only one with a committed record.
-    pub(crate) sole_writer: Set,
-    /// The replicas that have lost or discarded their log, and have not been in sync since.
+    /// Whether the disk quorum is open. Its members are all three replicas.
+    pub(crate) is_open: bool,
+    /// For each member, the number of members that were in sync more lately.
+    pub(crate) ranks: [u8; 3],
+    /// The members that have lost their disks.
     pub(crate) emptied: Set,
 }
 
@@ -159,21 +168,24 @@ impl State {
                 replica.epoch = ignored.max().map_or(0, |epoch| epoch + 1);
                 continue;
             };
-            // A replica acknowledges again before it joins. One commit is enough for the check.
-            let awaited = if self.acknowledged == 0 { known.awaited() } else { Set::default() };
-            if self.acknowledged > 0 && !known.may_alter {
-                (known.in_sync, known.joining, known.writes_alone) = Default::default();
+            // One commit is enough for the check.
+            if self.acknowledged > 0 {
+                known.received = Set::default();
             }
-            known.received = known.received.within(awaited);
-            known.durable = known.durable.within(awaited);
+            if self.acknowledged > 0 && !known.may_alter {
+                (known.in_sync, known.joining, known.is_open, known.is_closing) =
+                    Default::default();
+            }
+            // A replica acknowledges again before it joins.
+            known.received = known.received.within(known.awaited());
+            known.durable = known.durable.within(known.awaited());
         }
         let key = |at: usize| {
             let Replica { memory, disk, epoch, leadership, .. } = &self.replicas[at];
             (*epoch, leadership.is_some(), *memory, *disk)
         };
         let keys = REPLICAS.map(key);
-        let orders = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]];
-        let sorting = orders.into_iter().filter(|order| order.is_sorted_by_key(|at| keys[*at]));
+        let sorting = ORDERS.into_iter().filter(|order| order.is_sorted_by_key(|at| keys[*at]));
         sorting.map(|order| self.reordered(order)).min().expect("some order sorts them")
     }
 
@@ -186,9 +198,9 @@ impl State {
                 *set = set.reordered(order);
             }
         }
-        let Controller { epoch: _, leader, in_sync, eligible, sole_writer, emptied } =
-            &mut state.controller;
-        for set in [leader, in_sync, eligible, sole_writer, emptied] {
+        let Controller { leader, in_sync, eligible, ranks, emptied, .. } = &mut state.controller;
+        *ranks = order.map(|old| ranks[old]);
+        for set in [leader, in_sync, eligible, emptied] {
             *set = set.reordered(order);
         }
         state
