@@ -403,6 +403,28 @@ bugs! {
     TrustRestoredDisk,
     /// A node that acknowledges from memory stays eligible to lead after a crash.
     TrustMemoryAfterCrash,
+    /// A disk quorum commits what only one disk has.
+    CommitOnOneDisk,
+    /// A disk quorum commits what an in-sync follower has not received.
+    CommitBeforeAllReceived,
+    /// A follower reports its log end as durable while it fetches ahead of its disk.
+    ReportMemoryAsDisk,
+    /// A leader closes its disk quorum before all in-sync disks have the committed records.
+    CloseDiskQuorumEarly,
+    /// A leader that is left alone in sync commits although its disk quorum is open.
+    CommitAloneInDiskQuorum,
+    /// A member of an open disk quorum stays eligible to lead after a restart.
+    EligibleAfterRestart,
+    /// Elects by the log of one member of a disk quorum.
+    ElectByOneLog,
+    /// Elects the member of a disk quorum that was in sync last, although another log continues its own.
+    ElectLastInSync,
+    /// Elects the longest log of a disk quorum, although it may have diverged.
+    ControllerElectsLongestLog,
+    /// Counts an emptied or restored disk as a member of a disk quorum.
+    ControllerAsksEmptiedDisk,
+    /// Ends a reassignment while the disk quorum is open.
+    ControllerMovesDiskQuorum,
     /// Detects a damaged batch but does not repair it.
     NeverRepair,
     /// Keeps cached authorization decisions after the ACLs have changed.

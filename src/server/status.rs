@@ -13,6 +13,7 @@ use super::observer::CoreReport;
 use crate::metrics::{self, Histogram, Metrics, SlowRequest, Times};
 use crate::protocol::ApiKey;
 use crate::security::Security;
+use crate::shard::DeviceReport;
 
 /// Snapshot of a broker's metrics. Counters are cumulative since startup.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -44,6 +45,8 @@ pub struct Status {
     /// The paths of the log directories whose disks are slow or hung.
     #[serde(default)]
     pub slow_directories: BTreeSet<String>,
+    #[serde(default)]
+    pub pausing_directories: BTreeSet<String>,
     #[serde(default)]
     pub log_directories: Vec<DirectoryPath>,
     #[serde(default)]
@@ -84,9 +87,9 @@ fn log_directories(CoreReport { shard, .. }: &CoreReport) -> Vec<DirectoryPath> 
         .collect()
 }
 
-fn slow_directories(reports: &[Arc<CoreReport>]) -> BTreeSet<String> {
+fn paths_of(reports: &[Arc<CoreReport>], holds: fn(&DeviceReport) -> bool) -> BTreeSet<String> {
     let devices = reports.iter().flat_map(|report| &report.shard.devices);
-    devices.filter(|it| it.is_slow).map(|it| it.log_directory.to_string()).collect()
+    devices.filter(|it| holds(it)).map(|it| it.log_directory.to_string()).collect()
 }
 
 /// How well a broker's bucket keeps up.
@@ -344,7 +347,8 @@ impl Status {
                 .collect(),
             tiering: TieringStatus::of(reports),
             has_mirrors: reports.iter().any(|it| it.shard.has_mirrors),
-            slow_directories: slow_directories(reports),
+            slow_directories: paths_of(reports, |it| it.is_slow),
+            pausing_directories: paths_of(reports, |it| it.is_pausing),
             shortfalls: Shortfalls::published(),
             at_nanos: clock::instant().get(),
             cores: reports.iter().map(|report| CoreStatus::of(report)).collect(),

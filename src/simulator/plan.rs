@@ -122,6 +122,8 @@ features! {
     Promotion "promotion" [0, 0, 0, 60],
     /// The same with `mirror reverse`.
     Reversal "reversal" [0, 0, 0, 70],
+    /// `ack.durability=quorum`, which the operator turns off and on, and disks that keep pausing.
+    DiskQuorum "disk-quorum" [0, 0, 60, 35],
 }
 
 /// Features that no run of `kinds` has all together, except a run that also has `unless`.
@@ -177,6 +179,8 @@ const EXCLUSIONS: &[Exclusion] = &[
     never(&[UncleanElections, Compaction], NEEDS_WHOLE_LOGS).only_in(&[Mirrored]),
     never(&[UncleanElections, Retention], NEEDS_WHOLE_LOGS).only_in(&[Mirrored]),
     never(&[UncleanElections, Tiering], NEEDS_WHOLE_LOGS).only_in(&[Mirrored]),
+    never(&[DiskQuorum, MemoryAcks], "both are values of one setting"),
+    never(&[DiskQuorum, UncleanElections], "such topics wait for all in-sync disks"),
     never(&[SlowReaders, Security], "the model of access knows only its own clients"),
     never(&[HungDisk], "another disk must be healthy").unless(SeveralDisks),
     never(&[HungDisk, MemoryAcks, Transactions], "the power cuts of such a run lose plain records"),

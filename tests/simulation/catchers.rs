@@ -40,6 +40,14 @@ pub(crate) fn cluster_catchers(bug: Bug) -> &'static [&'static str] {
         | Bug::RestartAtLogEnd
         | Bug::TrustRestoredDisk
         | Bug::TrustMemoryAfterCrash
+        | Bug::CommitOnOneDisk
+        | Bug::CommitBeforeAllReceived
+        | Bug::ReportMemoryAsDisk
+        | Bug::CloseDiskQuorumEarly
+        | Bug::CommitAloneInDiskQuorum
+        | Bug::EligibleAfterRestart
+        | Bug::ElectByOneLog
+        | Bug::ElectLastInSync
         | Bug::ProjectBeforeRegistration => &["complete"],
         Bug::IgnoreDivergence | Bug::AppendOnFollower | Bug::StampFollowerEpoch => {
             &["complete", "equal", "acknowledged", "shown"]

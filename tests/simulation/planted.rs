@@ -44,6 +44,7 @@ fn is_for_unit_tests(bug: &Bug) -> bool {
     let named = [
         Bug::AcceptStaleFetch,
         Bug::AcceptOldShareLeader,
+        Bug::CommitAloneInDiskQuorum,
         Bug::DecideBeforeCommit,
         Bug::ForgetLeftPartition,
         Bug::RefuseWhileDeposed,

@@ -16,7 +16,7 @@ use crate::membership::{
 };
 use crate::metadata::{
     Broker, ControllerNode, FeatureRanges, Image, Loader, MILLSTREAM_CRASHED,
-    MILLSTREAM_LOG_REPORTS, MILLSTREAM_REGISTRY, MILLSTREAM_TIERING, MetadataRecord,
+    MILLSTREAM_LOG_REPORTS, MILLSTREAM_REGISTRY, MILLSTREAM_TIERING, MetadataRecord, PARTIAL_EPOCH,
     RESTORED_EPOCH,
 };
 use crate::partitions::ShardView;
@@ -24,7 +24,7 @@ use crate::peers::ServedVersions;
 use crate::planted::{Bug, planted};
 use crate::protocol::{Call, CallResult};
 use crate::request::ClusterView;
-use crate::store::Store;
+use crate::store::{MissingRecords, Store};
 use crate::trace::Event;
 use crate::types::{Address, BrokerEpoch, CollectTree as _, Instant, Now, Offset, Uuid};
 
@@ -336,6 +336,10 @@ impl Membership {
             session_until: Some(session_until),
             applied: self.applied,
             is_leaving: self.stage == MemberStage::HandingOver,
+            voters_know_disk_quorums: node.quorum.voter_ids().iter().all(|id| {
+                let voter = node.loader.image().controllers.get(id);
+                voter.is_some_and(|it| it.features.contains_key(MILLSTREAM_LOG_REPORTS))
+            }),
         };
         if view != node.view.cluster {
             self.outputs.push_back(MemberOutput::View(view.clone()));
@@ -508,7 +512,6 @@ impl NodeParts<'_> {
         if self.boot.is_restored() && !planted(Bug::TrustRestoredDisk) {
             return RESTORED_EPOCH;
         }
-        let (is_clean, is_whole) = (self.boot.was_stopped_cleanly(), self.boot.has_found_all());
         let mut entries =
             self.view.image.topics().filter_map(|topic| self.view.topics.by_id(topic.id));
         let uses_memory = entries.any(|entry| {
@@ -516,9 +519,14 @@ impl NodeParts<'_> {
                 && !planted(Bug::TrustMemoryAfterCrash)
                 && entry.topic.partitions.iter().any(|it| it.log_directory != Uuid::ZERO)
         });
-        stored
-            .filter(|epoch| *epoch == RESTORED_EPOCH || (is_whole && (is_clean || !uses_memory)))
-            .unwrap_or(BrokerEpoch::new(-1))
+        let unknown = BrokerEpoch::new(-1);
+        let stored = stored.unwrap_or(unknown);
+        match self.boot.missing_records() {
+            _ if stored == RESTORED_EPOCH || stored == unknown => stored,
+            MissingRecords::None if self.boot.was_stopped_cleanly() || !uses_memory => stored,
+            MissingRecords::None | MissingRecords::Offline => PARTIAL_EPOCH,
+            MissingRecords::Unknown => unknown,
+        }
     }
 
     /// Brings the local metadata up to date with `cluster` by writing the difference to the journal

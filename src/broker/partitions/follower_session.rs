@@ -77,6 +77,7 @@ impl FollowerSession {
         let position = FetchPosition {
             leader_epoch: LeaderEpoch::new(wanted.current_leader_epoch),
             offset: Offset::new(wanted.fetch_offset),
+            durable: Some(Offset::new(wanted.millstream_durable_offset)).filter(|it| it.get() >= 0),
             last_epoch: LeaderEpoch::new(wanted.last_fetched_epoch),
             log_start: Offset::new(wanted.log_start_offset),
             lacks_space: wanted.partition_max_bytes == 0,

@@ -7,14 +7,16 @@ use super::follower_session::FollowerSessions;
 use super::predecessor::StopDrain;
 use super::questions::{Answer, AskError, FollowerRead};
 use super::serving::{bounds, check_epoch, check_last_fetched};
-use super::{PartitionService, Partitions};
+use super::{PartitionService, Partitions, ShardView};
+use crate::config;
 use crate::log::{Part, ReadEnd, ReadLimits};
-use crate::metadata::METADATA_VERSION;
+use crate::metadata::{ELIGIBLE_LEADERS_VERSION, METADATA_VERSION, MILLSTREAM_LOG_REPORTS};
 use crate::partition::{Durability, Partition};
 use crate::planted::{Bug, planted};
 use crate::replication::{
     AwaitedAppend, DiskWaits, DiskWatch, FollowerId, FollowerWatcher, HandoverMode, LeaderFacts,
-    Leadership, Leaderships, MoveThrottle, MovingReplica, ReplicationThrottle, SpaceWatch,
+    LeaderPolicy, Leadership, Leaderships, MoveThrottle, MovingReplica, ReplicationThrottle,
+    SpaceWatch,
 };
 use crate::store::{ReadAnswer, ReadDone, ReadOutcome, Reply};
 use crate::types::{Instant, Offset, TopicPartition, Uuid};
@@ -58,6 +60,8 @@ pub struct Leading {
     pub next_check: Instant,
     pub usage_reported_at: Instant,
     deletions: BTreeMap<TopicPartition, Vec<PendingDeletion>>,
+    /// Deletions of records that a disk quorum has committed, and that the local disk still lacks.
+    pub(super) unsynced_deletions: Vec<(TopicPartition, Offset, Reply)>,
     /// Pending reads that count against the replication throttle, each with a flag that is set if
     /// its follower is in sync.
     throttled_reads: Vec<(Reply, bool)>,
@@ -75,16 +79,25 @@ impl Leading {
     /// Whether the partition has no pending in-sync replica proposal and no pending deletion.
     pub fn is_settled(&self, id: TopicPartition) -> bool {
         let leadership = self.leaderships.by_partition.get(&id);
-        leadership.is_none_or(|it| !it.has_proposal()) && !self.deletions.contains_key(&id)
+        leadership.is_none_or(|it| !it.has_proposal())
+            && !self.deletions.contains_key(&id)
+            && self.unsynced_deletions.iter().all(|it| it.0 != id)
+    }
+
+    /// Whether [`Partitions::continue_after_disk`] may have work.
+    pub fn awaits_disk(&self) -> bool {
+        !self.leaderships.awaiting_disk.is_empty() || !self.unsynced_deletions.is_empty()
     }
 
     /// Ends the leadership of a partition, if there is one.
     pub fn resign(&mut self, id: TopicPartition) {
         self.wake_followers(id);
         self.leaderships.by_partition.remove(&id);
-        let deletions = self.deletions.remove(&id).into_iter().flatten();
-        self.answers
-            .extend(deletions.map(|it| (it.reply, Answer::Deleted(Err(AskError::NotHere)))));
+        let deletions = self.deletions.remove(&id).into_iter().flatten().map(|it| it.reply);
+        let unsynced = self.unsynced_deletions.extract_if(.., |it| it.0 == id).map(|it| it.2);
+        self.answers.extend(
+            deletions.chain(unsynced).map(|it| (it, Answer::Deleted(Err(AskError::NotHere)))),
+        );
     }
 
     #[inline]
@@ -145,7 +158,7 @@ impl PartitionService {
             let partition = store.partition(slot);
             let is_pending = match end {
                 Some(end) => partition.durable_end().offset < end.min(partition.end().offset),
-                None => !store.is_settled(slot),
+                None => !store.settlement(slot).is_settled(),
             };
             is_pending && !partition.replica.lacks_space
         })
@@ -189,11 +202,16 @@ impl Partitions<'_> {
             lag_max: self.view.settings.replication.lag_time_max,
             log_start: partition.log.start_offset(),
             log_end: partition.end().offset,
+            durable_end: partition.durable_end().offset,
             high_watermark: partition.high_watermark().offset,
             lacks_space: partition.replica.lacks_space,
         };
         let result = input(leadership, &facts);
-        self.store.lead(slot, leadership.terms(), leadership.replicated(&facts));
+        leaderships
+            .awaiting_disk
+            .extend(leadership.review_disk_quorum(&facts).map(|end| (id, end)));
+        let (terms, replicated) = leadership.replicated(&facts);
+        self.store.lead(slot, terms, replicated);
         // The records that this input has released were waiting for the previous slowest follower.
         let partition = self.store.partition_mut(slot);
         partition.time_progress(facts.now);
@@ -208,6 +226,58 @@ impl Partitions<'_> {
         }
         leaderships.collect_proposal(id);
         Some(result)
+    }
+
+    /// Applies the topic's settings to a led partition, and the releases that the nodes run.
+    pub fn review_policy(&mut self, id: TopicPartition) {
+        let ShardView { image, topics, cluster, .. } = self.view;
+        let Some((topic, state)) = topics.by_id(id.topic).zip(image.partition(id)) else { return };
+        let knows_quorums = |node| {
+            image
+                .brokers
+                .get(node)
+                .is_none_or(|it| it.features.contains_key(MILLSTREAM_LOG_REPORTS))
+        };
+        let policy = LeaderPolicy {
+            in_sync_min: topic.settings.in_sync_replicas_min as usize,
+            allows_unclean_election: topic.settings.unclean_election,
+            is_throttled: topic.settings.leader_throttled.contains(id.partition, state.leader),
+            // An unclean election would not wait for enough members.
+            allows_disk_quorum: topic.settings.durability == config::Durability::Quorum
+                && !topic.settings.unclean_election
+                && !state.is_reassigning()
+                && cluster.voters_know_disk_quorums
+                && image.feature_level(ELIGIBLE_LEADERS_VERSION) > 0
+                && state.replicas.iter().all(knows_quorums),
+        };
+        if let Some(leadership) = self.leading.leaderships.by_partition.get_mut(&id) {
+            leadership.policy = policy;
+        }
+    }
+
+    /// Continues the deletions and the changes of disk quorums that have waited for the local disk.
+    pub fn continue_after_disk(&mut self) {
+        let store = &*self.store;
+        let is_stored = |id: &TopicPartition, end: &mut Offset| {
+            store
+                .slot(*id)
+                .map(|slot| store.partition(slot))
+                .is_none_or(|it| it.durable_end().offset >= *end || !it.is_leader())
+        };
+        let Leading { leaderships, unsynced_deletions, .. } = &mut *self.leading;
+        let deletions = unsynced_deletions.extract_if(.., |(id, end, _)| is_stored(id, end));
+        let deletions = Vec::from_iter(deletions);
+        for (id, _) in Vec::from_iter(leaderships.awaiting_disk.extract_if(.., is_stored)) {
+            self.with_leadership(id, |_, _| ());
+        }
+        for (id, offset, reply) in deletions {
+            let answer =
+                match self.store.slot(id).filter(|it| self.store.partition(*it).is_leader()) {
+                    Some(slot) => self.delete_records(slot, Some(offset), reply),
+                    None => Some(Answer::Deleted(Err(AskError::NotHere))),
+                };
+            self.leading.answers.extend(answer.map(|it| (reply, it)));
+        }
     }
 
     /// Applies the conditions of the disks to a led partition. Returns whether a handover has begun.

@@ -9,7 +9,7 @@ use super::questions::{
 use super::tiered::TierAsk;
 use crate::controller::schemas_topic;
 use crate::log::{FoundBatch, Parts, ReadError, ReadLimits, RunSearch, TimestampTarget};
-use crate::partition::{Partition, ReplicaRole, Timeline, Waiter};
+use crate::partition::{Durability, Partition, ReplicaRole, Timeline, Waiter};
 use crate::planted::{Bug, planted};
 use crate::store::{
     AppendClass, AppendError, AppendRequest, Batch, DeleteError, Deletion, Outcome, ReadAnswer,
@@ -355,7 +355,7 @@ impl Partitions<'_> {
         }
     }
 
-    fn delete_records(
+    pub(super) fn delete_records(
         &mut self,
         slot: u32,
         offset: Option<Offset>,
@@ -363,7 +363,15 @@ impl Partitions<'_> {
     ) -> Option<Answer> {
         let partition = self.store.partition(slot);
         let visible = partition.high_watermark().offset;
-        let start = offset.unwrap_or(visible.min(partition.durable_end().offset));
+        let (wanted, durable) = (offset.unwrap_or(visible), partition.durable_end().offset);
+        if partition.settings.durability == Durability::Disk
+            && durable < wanted
+            && wanted <= visible
+        {
+            self.leading.unsynced_deletions.push((partition.id, wanted, reply));
+            return None;
+        }
+        let start = offset.unwrap_or(visible.min(durable));
         match partition.settings.tiering.is_on() && (Offset::ZERO..=visible).contains(&start) {
             true => self.ask_tier(slot, TierAsk::Delete(start), reply),
             false => self.delete_locally(slot, offset, reply),

@@ -42,6 +42,8 @@ pub struct ClusterView {
     pub applied: Offset,
     /// The broker has begun its controlled shutdown.
     pub is_leaving: bool,
+    /// False while a voter is Kafka or an earlier release, or has not registered.
+    pub voters_know_disk_quorums: bool,
 }
 
 impl ClusterView {

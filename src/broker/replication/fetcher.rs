@@ -4,7 +4,8 @@
 //!
 //! A fetch offset acknowledges the records before it. A partition that received records is
 //! therefore *unsettled*: no further fetch is sent until the shard has reported the partition's
-//! durable position.
+//! durable position. In a disk quorum it may instead report a position *ahead* of its disk, which
+//! names both offsets. Fetches are then short, so that the next one can tell the disk's progress.
 //!
 //! A *relayed* fetcher makes no calls. It reports its steps to a shared connection: see `relay.rs`.
 
@@ -30,6 +31,10 @@ const PATIENCE_FOR_SHORT_CALLS: Duration = Duration::from_secs(2);
 /// interruption loses the fetch session.
 const EAGER_FOR: Duration = Duration::from_millis(300);
 const EAGER_WAIT: Duration = Duration::from_millis(10);
+/// While a partition is ahead of its disk, a fetch waits for this fraction of the time since a disk
+/// last made progress, and at least for the shortest time that it can name.
+const AHEAD_WAIT_SHARE: u32 = 16;
+const AHEAD_WAIT_MIN: Duration = Duration::from_millis(1);
 
 #[derive(Clone, Copy, Debug)]
 pub struct FetcherContext<'a> {
@@ -94,9 +99,20 @@ struct CallInFlight {
     is_overdue: bool,
 }
 
+/// The partitions whose positions are ahead of their disks.
+#[derive(Debug, Default)]
+struct AheadOfDisk {
+    partitions: BTreeSet<TopicPartition>,
+    /// When the first call with one of them was made, or a disk last made progress.
+    since: Option<Instant>,
+    /// Those whose progress a carrier is yet to be told.
+    unreported: BTreeSet<TopicPartition>,
+}
+
 #[derive(Debug, Default)]
 pub struct ReplicaFetcher {
     partitions: Map<TopicPartition, FollowedPartition>,
+    ahead: AheadOfDisk,
     unsettled: BTreeSet<TopicPartition>,
     paused: BTreeSet<(Instant, TopicPartition)>,
     lookups: BTreeMap<TopicPartition, OffsetLookup>,
@@ -170,16 +186,51 @@ impl ReplicaFetcher {
             FollowerStep::Settle => _ = self.unsettled.remove(&id),
             FollowerStep::LookUp(_) => _ = self.lookups.remove(&id),
             FollowerStep::PauseUntil(until) => _ = self.paused.remove(&(until, id)),
+            FollowerStep::Fetch(it) if it.durable.is_some() => {
+                _ = self.ahead.partitions.remove(&id)
+            }
             FollowerStep::Fetch(_) | FollowerStep::Rest => {}
         }
         match step {
             FollowerStep::Settle => _ = self.unsettled.insert(id),
             FollowerStep::LookUp(lookup) => _ = self.lookups.insert(id, lookup),
             FollowerStep::PauseUntil(until) => _ = self.paused.insert((until, id)),
-            FollowerStep::Fetch(_) => followed.has_fetched = true,
+            FollowerStep::Fetch(position) => {
+                followed.has_fetched = true;
+                self.ahead.partitions.extend(position.durable.map(|_| id));
+            }
             FollowerStep::Rest => {}
         }
         self.changed.insert(id);
+    }
+
+    /// The partitions that are ahead of their disks, each with the leader's log start offset.
+    pub fn ahead(&self) -> impl Iterator<Item = (TopicPartition, Offset)> {
+        self.ahead.partitions.iter().map(|id| (*id, self.partitions[id].committed.start))
+    }
+
+    pub fn is_ahead(&self) -> bool {
+        !self.ahead.partitions.is_empty()
+    }
+
+    /// Takes the progress of a partition that is ahead of its disk. Unlike a new step, it leaves the
+    /// response to a fetch in flight valid.
+    pub fn synced(&mut self, now: Instant, id: TopicPartition, position: FetchPosition) {
+        let Some(FollowedPartition { step: FollowerStep::Fetch(known), .. }) =
+            self.partitions.get_mut(&id)
+        else {
+            return;
+        };
+        let updated =
+            FetchPosition { durable: position.durable, log_start: position.log_start, ..*known };
+        if known.durable.is_none() || *known == updated || known.offset != position.offset {
+            return;
+        }
+        (*known, self.ahead.since) = (updated, Some(now));
+        if position.durable.is_none() {
+            self.ahead.partitions.remove(&id);
+        }
+        if self.is_relayed { &mut self.ahead.unreported } else { &mut self.changed }.insert(id);
     }
 
     /// Forgets the partition's fetches in this epoch, and the offsets that they returned.
@@ -285,6 +336,7 @@ impl ReplicaFetcher {
         if !self.has_call() || now < self.retry_at {
             return None;
         }
+        self.ahead.since = self.is_ahead().then(|| self.ahead.since.unwrap_or(now));
         let (kind, call, wait) = if self.lookups.is_empty() {
             let (changes, wait) = (self.session_changes()?, self.wait(context));
             (FetcherCall::Fetch, requests::fetch(context, self.version, &changes, wait), wait)
@@ -314,7 +366,13 @@ impl ReplicaFetcher {
     fn wait(&self, context: &FetcherContext<'_>) -> Duration {
         let retry = self.paused.first().map(|(until, _)| until.since(context.now));
         let eager = (context.now < self.eager_until).then_some(EAGER_WAIT);
-        retry.into_iter().chain(eager).fold(context.settings.fetch_wait_max, Duration::min)
+        let stalled = self.ahead.since.map(|since| context.now.since(since));
+        let ahead = stalled.map(|time| (time / AHEAD_WAIT_SHARE).max(AHEAD_WAIT_MIN));
+        retry
+            .into_iter()
+            .chain(eager)
+            .chain(ahead)
+            .fold(context.settings.fetch_wait_max, Duration::min)
     }
 
     /// Collects the changes that the next fetch must make to the leader's session, and applies them
@@ -406,11 +464,12 @@ impl ReplicaFetcher {
         self.is_relayed = false;
         self.change_connection(now);
         let steps = self.changed.iter().map(|id| (*id, None)).collect();
-        StepReport { token: 0, steps, is_hurried: true }
+        StepReport { token: 0, steps, synced: Vec::new(), is_hurried: true }
     }
 
     fn change_connection(&mut self, now: Instant) {
         self.end_session();
+        self.ahead.unreported.clear();
         for (id, followed) in &mut self.partitions {
             (followed.is_sent, followed.reported) = (false, None);
             self.changed.insert(*id);
@@ -419,6 +478,10 @@ impl ReplicaFetcher {
     }
 
     fn has_report(&self) -> bool {
+        self.has_steps() || !self.ahead.unreported.is_empty()
+    }
+
+    fn has_steps(&self) -> bool {
         !self.changed.is_empty()
             && (self.unsettled.is_empty() || self.is_hurried || self.has_withdrawn)
     }
@@ -426,6 +489,15 @@ impl ReplicaFetcher {
     pub fn next_report(&mut self, token: u64) -> Option<StepReport> {
         if !self.has_report() {
             return None;
+        }
+        let synced = core::mem::take(&mut self.ahead.unreported).into_iter();
+        let synced = synced.filter_map(|id| match self.partitions.get(&id)?.step {
+            FollowerStep::Fetch(position) if !self.changed.contains(&id) => Some((id, position)),
+            _ => None,
+        });
+        let synced = synced.collect();
+        if !self.has_steps() {
+            return Some(StepReport { token, synced, ..StepReport::default() });
         }
         let report = |it: &mut FollowedPartition| {
             it.is_sent = true;
@@ -435,7 +507,7 @@ impl ReplicaFetcher {
         let changed = core::mem::take(&mut self.changed).into_iter();
         let steps = changed.map(|id| (id, self.partitions.get_mut(&id).map(report))).collect();
         self.has_withdrawn = false;
-        Some(StepReport { token, steps, is_hurried: core::mem::take(&mut self.is_hurried) })
+        Some(StepReport { token, steps, synced, is_hurried: core::mem::take(&mut self.is_hurried) })
     }
 
     /// Whether a relayed result with this token answers the partition's current step. If not, the

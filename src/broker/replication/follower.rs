@@ -93,6 +93,7 @@ impl<'a> FollowerLog<'a> {
         FetchPosition {
             leader_epoch: self.leader_epoch,
             offset: if last_epoch.is_none() { self.end.max(leader_start) } else { self.end },
+            durable: None,
             last_epoch: last_epoch
                 .filter(|_| !planted(Bug::IgnoreDivergence))
                 .unwrap_or(LeaderEpoch::UNKNOWN),

@@ -3,7 +3,7 @@
 //! until the controller's response or a new metadata image decides it.
 
 use core::time::Duration;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::leader::{Leadership, ProposalStage};
 use super::{FollowerId, ReplicationFigures, RetryPause, requests};
@@ -11,7 +11,7 @@ use crate::metadata::{Image, PartitionState};
 use crate::planted::{Bug, planted};
 use crate::protocol::messages::alter_partition::{AlterPartitionResponse, PartitionResult};
 use crate::protocol::{Call, CallResult, ErrorCode};
-use crate::types::{Instant, Map, NodeId, PartitionIndex, TopicPartition};
+use crate::types::{Instant, Map, NodeId, Offset, PartitionIndex, TopicPartition};
 
 /// Maximum partitions per AlterPartition request. Kafka's controller writes at most 10,000 records
 /// for one request.
@@ -21,6 +21,8 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_millis(250);
 #[derive(Debug, Default)]
 pub struct Leaderships {
     pub by_partition: Map<TopicPartition, Leadership>,
+    /// The partitions whose disk quorum cannot change until the local disk has reached an offset.
+    pub awaiting_disk: BTreeMap<TopicPartition, Offset>,
     unsent: BTreeSet<TopicPartition>,
     /// The partitions of the request in flight.
     sent: Vec<TopicPartition>,
@@ -117,7 +119,8 @@ impl Leaderships {
             Some(ErrorCode::None) if is_current => {
                 let in_sync: Vec<NodeId> = result.isr.iter().map(NodeId::new).collect();
                 self.counts.count_change(leadership.in_sync_count(), in_sync.len());
-                leadership.commit(now, result.partition_epoch, &in_sync);
+                let members = Vec::from_iter(result.millstream_disk_quorum.iter().map(NodeId::new));
+                leadership.commit(now, result.partition_epoch, &in_sync, &members);
             }
             Some(ErrorCode::IneligibleReplica | ErrorCode::OperationNotAttempted) => {
                 leadership.withdraw(now);
@@ -156,6 +159,7 @@ impl Leaderships {
             figures.under_min_in_sync += u64::from(count < min);
             figures.at_min_in_sync += u64::from(count == min);
             figures.reassigning += u64::from(state.is_reassigning());
+            figures.with_disk_quorum += u64::from(state.has_open_disk_quorum());
         }
         figures
     }

@@ -5,8 +5,9 @@ use core::time::Duration;
 
 use smallvec::SmallVec;
 
+use super::disk_quorum::{CommitLimits, FollowerDisk, QuorumFacts};
 use super::{DiskCondition, FetchPosition, FollowerId};
-use crate::metadata::{Image, PartitionState};
+use crate::metadata::{DiskQuorumChange, Image, PartitionState};
 use crate::partition::{HandoverBar, LeaderTerms};
 use crate::planted::{Bug, planted};
 use crate::types::{BrokerEpoch, ConnectionId, Instant, LeaderEpoch, NodeId, Offset, ShardId};
@@ -17,7 +18,7 @@ const REFUSAL_PAUSE: Duration = Duration::from_millis(100);
 /// Delay before retrying a leadership handover that the controller did not support. The controller
 /// may have been upgraded by then.
 const HANDOVER_PAUSE: Duration = Duration::from_secs(60);
-/// A follower with a full disk counts as stuck after making no progress for this long.
+/// A follower counts as stuck after making no progress for this long.
 const STUCK_AFTER: Duration = Duration::from_secs(1);
 /// How long a leader on a slow disk refuses all appends for a handover, and the delay before its
 /// next attempt.
@@ -25,7 +26,7 @@ const DRAIN_TIME_MAX: Duration = Duration::from_secs(2);
 const DRAIN_PAUSE: Duration = Duration::from_secs(10);
 /// A slow replica never leaves fewer in-sync replicas behind.
 const COPIES_MIN: usize = 2;
-const NO_LIMIT: Offset = Offset::new(i64::MAX);
+pub(super) const NO_LIMIT: Offset = Offset::new(i64::MAX);
 const UNKNOWN_BROKER_EPOCH: BrokerEpoch = BrokerEpoch::new(-1);
 
 /// Inputs to the leader's decisions, other than the followers' state.
@@ -37,6 +38,7 @@ pub struct LeaderFacts<'a> {
     pub lag_max: Duration,
     pub log_start: Offset,
     pub log_end: Offset,
+    pub durable_end: Offset,
     pub high_watermark: Offset,
     /// The leader's log directory is full.
     pub lacks_space: bool,
@@ -48,6 +50,8 @@ pub struct LeaderPolicy {
     pub in_sync_min: usize,
     pub allows_unclean_election: bool,
     pub is_throttled: bool,
+    /// `ack.durability=quorum`, unless the partition has to fall back to all disks.
+    pub allows_disk_quorum: bool,
 }
 
 /// How a leader on a slow disk may hand over.
@@ -73,8 +77,12 @@ struct FollowerProgress {
     id: FollowerId,
     /// ISR membership as committed by the controller.
     is_in_sync: bool,
-    /// `None` until the follower's first fetch in this epoch.
+    /// The end of the records on its disk. `None` until the follower's first fetch in this epoch.
     log_end: Option<Offset>,
+    /// Beyond `log_end` while the follower fetches ahead of its disk.
+    received: Offset,
+    /// An offset that the follower had received at this time, and still lacks on its disk.
+    unsynced: Option<(Instant, Offset)>,
     log_start: Offset,
     /// The last time at which the follower is known to have had the leader's entire log.
     caught_up_at: Option<Instant>,
@@ -82,14 +90,20 @@ struct FollowerProgress {
     last_fetch: Option<(Instant, Offset)>,
     watcher: Option<FollowerWatcher>,
     lacks_space: bool,
-    /// Since when the follower has refetched the same offset for lack of space.
+    /// Since when the follower has refetched the same offset, for lack of space or out of sync.
     stuck_since: Option<Instant>,
     disk: DiskCondition,
 }
 
 impl FollowerProgress {
+    fn is_stuck(&self, now: Instant) -> bool {
+        self.stuck_since.is_some_and(|since| now.since(since) >= STUCK_AFTER)
+    }
+
     fn is_caught_up(&self, facts: &LeaderFacts<'_>) -> bool {
-        self.caught_up_at.is_some_and(|at| facts.now.since(at) <= facts.lag_max)
+        let is_recent = |at| facts.now.since(at) <= facts.lag_max;
+        self.caught_up_at.is_some_and(is_recent)
+            && self.unsynced.is_none_or(|(at, _)| is_recent(at))
     }
 
     /// Whether the follower may join the ISR (KIP-841, KIP-903). The broker epoch of its fetch must
@@ -118,7 +132,15 @@ pub(super) struct InSyncProposal {
     pub(super) members: Vec<FollowerId>,
     /// Set if the leader gives up its leadership and asks the controller to elect one of `members`.
     pub(super) is_handover: bool,
+    pub(super) disk_quorum: DiskQuorumChange,
     pub(super) stage: ProposalStage,
+}
+
+impl InSyncProposal {
+    fn handover(members: Vec<FollowerId>) -> Self {
+        let (disk_quorum, stage) = (DiskQuorumChange::Keep, ProposalStage::Unsent);
+        Self { members, is_handover: true, disk_quorum, stage }
+    }
 }
 
 #[derive(Debug)]
@@ -131,6 +153,8 @@ pub struct Leadership {
     epoch_start: Offset,
     elected_at: Instant,
     followers: SmallVec<FollowerProgress, 2>,
+    /// The members that the controller has stored.
+    disk_quorum: Vec<NodeId>,
     /// The first replica, which preferred elections choose while it is in sync.
     preferred: Option<NodeId>,
     proposes_from: Instant,
@@ -156,6 +180,7 @@ impl Leadership {
             epoch_start: log_end,
             elected_at: now,
             followers: SmallVec::new(),
+            disk_quorum: Vec::new(),
             preferred: None,
             proposes_from: now,
             hands_over_from: now,
@@ -188,12 +213,19 @@ impl Leadership {
         }
         let is_new = state.partition_epoch > self.partition_epoch;
         if is_new {
-            self.commit(now, state.partition_epoch, &state.in_sync_replicas);
+            self.commit(now, state.partition_epoch, &state.in_sync_replicas, &state.disk_quorum);
         }
         is_new
     }
 
-    pub(super) fn commit(&mut self, now: Instant, partition_epoch: i32, in_sync: &[NodeId]) {
+    pub(super) fn commit(
+        &mut self,
+        now: Instant,
+        partition_epoch: i32,
+        in_sync: &[NodeId],
+        disk_quorum: &[NodeId],
+    ) {
+        disk_quorum.clone_into(&mut self.disk_quorum);
         (self.partition_epoch, self.proposal, self.drain) = (partition_epoch, None, None);
         for follower in &mut self.followers {
             let is_in_sync = in_sync.contains(&follower.id.node);
@@ -287,6 +319,7 @@ impl Leadership {
             needs_session: count == 1 && has_followers && self.policy.allows_unclean_election,
             is_stranded: self.is_stranded,
             handover: self.drain.map(|(bar, _)| bar).or(leaving_bar),
+            quorum_end: None,
         }
     }
 
@@ -310,19 +343,112 @@ impl Leadership {
         self.is_stranded && !terms.is_stranded
     }
 
-    /// The offset up to which the high watermark may rise.
-    pub fn replicated(&self, facts: &LeaderFacts<'_>) -> Offset {
-        if self.terms().lacks_in_sync {
-            return facts.high_watermark;
+    /// The terms for the store, and the offset up to which the high watermark may follow the leader's disk.
+    pub fn replicated(&self, facts: &LeaderFacts<'_>) -> (LeaderTerms, Offset) {
+        let terms = self.terms();
+        if terms.lacks_in_sync {
+            return (terms, facts.high_watermark);
         }
-        let awaited = self.followers.iter().filter(|it| self.waits_for(facts, it));
-        awaited.map(|it| it.log_end.unwrap_or_default()).min().unwrap_or(NO_LIMIT)
+        let followers = self.disks_of(|it| self.waits_for(facts, it));
+        let mut limits = CommitLimits::of_members(&followers, self.node, &self.disk_quorum);
+        if self.disk_quorum.is_empty() {
+            return (terms, limits.with_leader);
+        }
+        let wanted = self.quorum_facts().wanted(self.in_sync_count());
+        limits = limits.and(self.limits_after(wanted, &followers));
+        if let Some(proposal) = &self.proposal {
+            let in_sync = Vec::from_iter(proposal.members.iter().map(|it| it.node));
+            let members = proposal.disk_quorum.applied(&self.disk_quorum, &in_sync);
+            let proposed = self.disks_of(|it| in_sync.contains(&it.id.node));
+            limits = limits.and(CommitLimits::of_members(&proposed, self.node, &members));
+        }
+        (LeaderTerms { quorum_end: Some(limits.without_leader), ..terms }, limits.with_leader)
     }
 
     /// The follower that limits [`Self::replicated`].
     pub fn slowest_follower(&self, facts: &LeaderFacts<'_>) -> Option<NodeId> {
         let awaited = self.followers.iter().filter(|it| self.waits_for(facts, it));
-        awaited.min_by_key(|it| it.log_end).map(|it| it.id.node)
+        awaited.min_by_key(|it| it.received).map(|it| it.id.node)
+    }
+
+    fn disks_of(
+        &self,
+        is_awaited: impl Fn(&FollowerProgress) -> bool,
+    ) -> SmallVec<FollowerDisk, 4> {
+        let disk = |it: &FollowerProgress| FollowerDisk {
+            node: it.id.node,
+            is_in_sync: it.is_in_sync,
+            received: it.received.max(it.log_end.unwrap_or_default()),
+            durable: it.log_end.unwrap_or_default(),
+        };
+        self.followers.iter().filter(|it| is_awaited(it)).map(disk).collect()
+    }
+
+    fn quorum_facts(&self) -> QuorumFacts {
+        let others = || self.followers.iter().filter(|it| self.disk_quorum.contains(&it.id.node));
+        let is_stuck = |it: &FollowerProgress| it.last_fetch.is_some_and(|(at, _)| it.is_stuck(at));
+        QuorumFacts {
+            is_allowed: self.policy.allows_disk_quorum,
+            replicas: 1 + self.followers.len(),
+            in_sync_min: self.in_sync_min(),
+            are_members_useful: 2 * others().count() >= self.disk_quorum.len()
+                && !others().any(is_stuck),
+        }
+    }
+
+    /// The limits once `change` is made with the leader and `followers` in sync.
+    fn limits_after(&self, change: DiskQuorumChange, followers: &[FollowerDisk]) -> CommitLimits {
+        match change {
+            DiskQuorumChange::Close => CommitLimits::of_all(followers),
+            DiskQuorumChange::Keep => {
+                CommitLimits::of_members(followers, self.node, &self.disk_quorum)
+            }
+            DiskQuorumChange::Open => {
+                CommitLimits::of_quorum(followers, self.node, self.quorum_facts().disks(), |_| true)
+            }
+        }
+    }
+
+    /// The change of the disk quorum that may be proposed with these followers in sync.
+    fn safe_change(&self, facts: &LeaderFacts<'_>, followers: &[FollowerDisk]) -> DiskQuorumChange {
+        let wanted = self.quorum_facts().wanted(1 + followers.len());
+        // An earlier leader may have committed all that this one began with.
+        let committed = facts.high_watermark.max(self.epoch_start);
+        let is_safe = self.disk_quorum.is_empty()
+            || self.limits_after(wanted, followers).cover(committed, facts.durable_end)
+            || planted(Bug::CloseDiskQuorumEarly);
+        if is_safe { wanted } else { DiskQuorumChange::Keep }
+    }
+
+    /// Whether the stored disk quorum is not the wanted one.
+    pub fn wants_other_disk_quorum(&self) -> bool {
+        if self.disk_quorum.is_empty() && !self.policy.allows_disk_quorum {
+            return false;
+        }
+        let (members, count) = (&self.disk_quorum, self.in_sync_count());
+        match self.quorum_facts().wanted(count) {
+            DiskQuorumChange::Close => !members.is_empty(),
+            DiskQuorumChange::Keep => false,
+            DiskQuorumChange::Open => {
+                members.len() != count
+                    || !members.iter().all(|it| *it == self.node || self.is_in_sync(*it))
+            }
+        }
+    }
+
+    /// Proposes the wanted disk quorum once the disks allow it. Call after each input. Returns an
+    /// offset if it has to be called again when the leader's disk has reached that.
+    pub fn review_disk_quorum(&mut self, facts: &LeaderFacts<'_>) -> Option<Offset> {
+        // Commits may wait for the end of an open one, so that is proposed without a pause.
+        let is_paused = self.disk_quorum.is_empty() && facts.now < self.proposes_from;
+        if self.proposal.is_some() || is_paused || !self.wants_other_disk_quorum() {
+            return None;
+        }
+        if self.safe_change(facts, &self.disks_of(|it| it.is_in_sync)) != DiskQuorumChange::Keep {
+            self.propose(facts, |it| it.is_in_sync);
+            return None;
+        }
+        Some(facts.high_watermark.max(self.epoch_start)).filter(|end| *end > facts.durable_end)
     }
 
     /// Returns the start of this epoch, if the follower has records of an earlier epoch after it.
@@ -337,23 +463,30 @@ impl Leadership {
         let Some(follower) = self.followers.iter_mut().find(|it| it.id.node == id.node) else {
             return;
         };
-        let offset = position.offset;
+        let (received, offset) = (position.offset, position.durable_end());
         if std::mem::replace(&mut follower.id, id) != id {
-            follower.last_fetch = None;
+            (follower.last_fetch, follower.unsynced) = (None, None);
             follower.caught_up_at.take_if(|_| !follower.is_in_sync);
-        } else if follower.is_in_sync && Some(offset) < follower.log_end {
+        } else if follower.is_in_sync
+            && (Some(offset) < follower.log_end || received < follower.received)
+        {
             // An in-sync follower's offset never goes back, so this is a late request from an
             // earlier connection. Ignore it.
             return;
         }
-        let is_stuck =
-            position.lacks_space && follower.log_end == Some(offset) && offset < facts.log_end;
+        let is_stuck = (position.lacks_space || !follower.is_in_sync)
+            && follower.log_end == Some(offset)
+            && offset < facts.log_end;
         follower.stuck_since = is_stuck.then(|| follower.stuck_since.unwrap_or(facts.now));
         follower.lacks_space = position.lacks_space;
         (follower.log_end, follower.log_start) = (Some(offset), position.log_start);
+        follower.received = received;
+        let unsynced =
+            follower.unsynced.filter(|(_, end)| (offset.plus(1)..=received).contains(end));
+        follower.unsynced = unsynced.or((offset < received).then_some((facts.now, received)));
         let fetches =
             [follower.last_fetch.replace((facts.now, facts.log_end)), follower.last_fetch];
-        let reached = fetches.into_iter().flatten().filter(|(_, end)| offset >= *end);
+        let reached = fetches.into_iter().flatten().filter(|(_, end)| received >= *end);
         follower.caught_up_at = follower.caught_up_at.max(reached.map(|(at, _)| at).max());
         let has_committed = offset >= facts.high_watermark.max(self.epoch_start)
             || planted(Bug::JoinBelowHighWatermark);
@@ -369,7 +502,7 @@ impl Leadership {
         // The check also excludes a log that ends at the leader's start with uncommitted records.
         let has_deleted = position.log_start >= facts.log_start;
         if may_join && is_welcome && has_deleted && facts.now >= self.proposes_from {
-            self.propose(facts.image, |it| it.is_in_sync || it.id == id);
+            self.propose(facts, |it| it.is_in_sync || it.id == id);
         }
         self.drop_full_followers(facts);
         if self.drain.is_some() {
@@ -473,8 +606,7 @@ impl Leadership {
             && successors().count() >= self.copies_needed(self.disk)
             && successors().all(|it| it.log_end >= Some(end))
         {
-            let (members, stage) = (successors().map(|it| it.id).collect(), ProposalStage::Unsent);
-            self.proposal = Some(InSyncProposal { members, is_handover: true, stage });
+            self.proposal = Some(InSyncProposal::handover(successors().map(|it| it.id).collect()));
         }
     }
 
@@ -485,7 +617,7 @@ impl Leadership {
         };
         let own = usize::from(self.disk.may_replace(worst) && !facts.lacks_space);
         if own + self.successors(facts.image, worst).count() >= self.copies_needed(worst) {
-            self.propose(facts.image, |it| it.is_in_sync && it.disk < worst);
+            self.propose(facts, |it| it.is_in_sync && it.disk < worst);
         }
     }
 
@@ -498,15 +630,13 @@ impl Leadership {
         if full == 0 || facts.lacks_space || facts.now < self.proposes_from {
             return;
         }
-        let is_stuck = |it: &&FollowerProgress| {
-            it.stuck_since.is_some_and(|since| facts.now.since(since) >= STUCK_AFTER)
-        };
+        let is_stuck = |it: &&FollowerProgress| it.lacks_space && it.is_stuck(facts.now);
         let stuck =
             in_sync().filter(is_stuck).map(|it| it.id.node).find(|it| Some(*it) == self.preferred);
         if self.in_sync_count() - full >= self.in_sync_min() {
-            self.propose(facts.image, |it| it.is_in_sync && !it.lacks_space);
+            self.propose(facts, |it| it.is_in_sync && !it.lacks_space);
         } else if let Some(stuck) = stuck {
-            self.propose(facts.image, |it| it.is_in_sync && it.id.node != stuck);
+            self.propose(facts, |it| it.is_in_sync && it.id.node != stuck);
         }
     }
 
@@ -529,8 +659,7 @@ impl Leadership {
                 .clone()
                 .all(|it| it.log_end >= Some(awaited_end) && it.is_eligible(facts.image));
         if is_due {
-            let (members, stage) = (successors.map(|it| it.id).collect(), ProposalStage::Unsent);
-            self.proposal = Some(InSyncProposal { members, is_handover: true, stage });
+            self.proposal = Some(InSyncProposal::handover(successors.map(|it| it.id).collect()));
         }
         is_due
     }
@@ -546,41 +675,51 @@ impl Leadership {
         }
         let lags = self.followers.iter().any(|it| it.is_in_sync && !it.is_caught_up(facts));
         if lags && !planted(Bug::NeverShrink) {
-            self.propose(facts.image, |it| it.is_in_sync && it.is_caught_up(facts));
+            self.propose(facts, |it| it.is_in_sync && it.is_caught_up(facts));
         }
         self.drop_full_followers(facts);
     }
 
     /// Proposes the unchanged ISR if the controller waits for this leader to begin: to end the
     /// recovery after an unclean election (KIP-704), or to remove the predecessor's replica.
-    pub fn report_start(&mut self, image: &Image, state: &PartitionState) {
+    pub fn report_start(&mut self, facts: &LeaderFacts<'_>, state: &PartitionState) {
         let may_remove = !state.removing_replicas.is_empty()
             && state.adding_replicas.iter().all(|it| state.in_sync_replicas.contains(it));
         if (state.is_recovering || may_remove) && state.partition_epoch == self.partition_epoch {
-            self.propose(image, |it| it.is_in_sync);
+            self.propose(facts, |it| it.is_in_sync);
         }
     }
 
-    fn propose(&mut self, image: &Image, is_member: impl Fn(&FollowerProgress) -> bool) {
+    fn propose(&mut self, facts: &LeaderFacts<'_>, is_member: impl Fn(&FollowerProgress) -> bool) {
         if self.proposal.is_some() {
             return;
         }
-        let followers = self.followers.iter().filter(|it| is_member(it)).map(|it| it.id.node);
-        let members = [self.node].into_iter().chain(followers).map(|node| FollowerId {
+        let followers = self.disks_of(is_member);
+        let disk_quorum = self.safe_change(facts, &followers);
+        let nodes = [self.node].into_iter().chain(followers.iter().map(|it| it.node));
+        let members = nodes.map(|node| FollowerId {
             node,
-            broker_epoch: image.brokers.get(&node).map_or(UNKNOWN_BROKER_EPOCH, |it| it.epoch),
+            broker_epoch: facts
+                .image
+                .brokers
+                .get(&node)
+                .map_or(UNKNOWN_BROKER_EPOCH, |it| it.epoch),
         });
         let (members, stage) = (members.collect(), ProposalStage::Unsent);
-        self.proposal = Some(InSyncProposal { members, is_handover: false, stage });
+        self.proposal = Some(InSyncProposal { members, is_handover: false, disk_quorum, stage });
     }
 
     /// Whether every follower that is unfenced or could be elected has deleted the records before
     /// `offset`. While the ISR is smaller than `min.insync.replicas`, replicas outside the ISR can
-    /// be elected too (KIP-966).
+    /// be elected too (KIP-966), and so can the members of a disk quorum.
     pub fn have_deleted(&self, image: &Image, offset: Offset) -> bool {
         let runs = |node| image.brokers.get(&node).is_some_and(|broker| !broker.is_fenced);
-        let may_lead =
-            |node| self.is_in_sync(node) || self.is_proposed(node) || self.terms().lacks_in_sync;
+        let may_lead = |node| {
+            self.is_in_sync(node)
+                || self.is_proposed(node)
+                || self.terms().lacks_in_sync
+                || self.disk_quorum.contains(&node)
+        };
         let mut behind = self.followers.iter().filter(|it| it.log_start < offset);
         !behind.any(|it| runs(it.id.node) || may_lead(it.id.node))
     }
@@ -591,8 +730,9 @@ impl Leadership {
         let is_near =
             |node| image.brokers.get(&node).and_then(|it| it.rack.as_deref()) == Some(rack);
         let near = self.followers.iter().filter(|it| it.is_in_sync && is_near(it.id.node));
-        let able = near.filter(|it| it.log_start <= offset && Some(offset) <= it.log_end);
-        able.max_by_key(|it| it.log_end).map(|it| it.id.node).filter(|_| !is_near(self.node))
+        let able = near
+            .filter(|it| it.log_start <= offset && it.log_end.is_some() && offset <= it.received);
+        able.max_by_key(|it| it.received).map(|it| it.id.node).filter(|_| !is_near(self.node))
     }
 
     /// Registers the fetch session to wake at the next change. Returns the follower's previous

@@ -1,6 +1,8 @@
 //! Replication of partitions by Kafka's protocol, as state machines without I/O: the leader's view of its
 //! followers, changes of in-sync replicas, and the follower's fetcher. See `docs/replication.md`.
 
+mod disk_patience;
+mod disk_quorum;
 mod disks;
 mod fetcher;
 mod follower;
@@ -20,6 +22,7 @@ use core::time::Duration;
 
 use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
 
+pub use self::disk_patience::DiskPatience;
 pub use self::disks::{
     AwaitedAppend, DISK_REPORT_KIND, DiskCondition, DiskConditions, DiskJudge, DiskReport,
     DiskWaits, DiskWatch, JudgeFacts, JudgeOutput, WaitMeter,
@@ -53,12 +56,20 @@ pub struct FetchPosition {
     pub leader_epoch: LeaderEpoch,
     /// The follower's log end offset.
     pub offset: Offset,
+    /// The end of the records on its disk, while it fetches ahead of that disk.
+    pub durable: Option<Offset>,
     /// The epoch of the follower's last batch, or -1 if there is none.
     pub last_epoch: LeaderEpoch,
     pub log_start: Offset,
     /// The follower's log directory is full. A fetch signals this by requesting 0 bytes of the
     /// partition.
     pub lacks_space: bool,
+}
+
+impl FetchPosition {
+    pub fn durable_end(&self) -> Offset {
+        self.durable.map_or(self.offset, |it| it.min(self.offset))
+    }
 }
 
 /// Replication metrics of one shard. Partition counts are gauges; the others are cumulative.
@@ -70,6 +81,7 @@ pub struct ReplicationFigures {
     pub under_min_in_sync: u64,
     pub at_min_in_sync: u64,
     pub reassigning: u64,
+    pub with_disk_quorum: u64,
     pub in_sync_shrinks: u64,
     pub in_sync_expansions: u64,
     pub in_sync_failures: u64,

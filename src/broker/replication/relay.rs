@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use smallvec::SmallVec;
 
-use super::{FollowerStep, OffsetLookup, ReplicaFetcher};
+use super::{FetchPosition, FollowerStep, OffsetLookup, ReplicaFetcher};
 use crate::planted::{Bug, planted};
 use crate::protocol::Records;
 use crate::protocol::messages::fetch::PartitionData;
@@ -62,6 +62,8 @@ pub struct StepReport {
     pub token: u64,
     /// `None` withdraws the partition.
     pub steps: Vec<(TopicPartition, Option<ReportedStep>)>,
+    /// See [`ReplicaFetcher::synced`].
+    pub synced: Vec<(TopicPartition, FetchPosition)>,
     /// See [`ReplicaFetcher::hurry`].
     pub is_hurried: bool,
 }
@@ -183,6 +185,16 @@ impl FetchRelay {
             }
             if is_new || reported.is_some() {
                 self.fetcher.set_step(id, claim.reported.step);
+            }
+        }
+        for &(id, position) in &report.synced {
+            // A result that is on its way to the shard brings a new step anyway.
+            let claim = self.claims.get_mut(&id).and_then(|it| it.last_mut());
+            if let Some(claim) = claim.filter(|it| it.shard == shard)
+                && let FollowerStep::Fetch(known) = &mut claim.reported.step
+            {
+                *known = position;
+                self.fetcher.synced(now, id, position);
             }
         }
         if report.is_hurried {

@@ -49,6 +49,7 @@ pub(super) fn alter_partition(own: FollowerId, items: &[(TopicPartition, &Leader
         // Always RECOVERED (KIP-704): this leader has no recovery work after an unclean election.
         leader_recovery_state: 0,
         partition_epoch: leadership.partition_epoch,
+        millstream_disk_quorum: leadership.proposal.as_ref().map_or(0, |it| it.disk_quorum as i8),
     });
     let partitions: Vec<_> = partitions.collect();
     let topics: Vec<_> = topics_of(items)
@@ -90,6 +91,7 @@ pub(super) fn fetch(
         fetch_offset: position.offset.get(),
         last_fetched_epoch: position.last_epoch.get(),
         log_start_offset: position.log_start.get(),
+        millstream_durable_offset: position.durable.map_or(-1, Offset::get),
         // Asking for 0 bytes tells the leader that this follower's disk is full. Kafka and older
         // Millstream leaders do not know this signal and still send one batch.
         partition_max_bytes: if position.lacks_space {

@@ -410,8 +410,8 @@ impl Shard {
             Message::Recover { image, sources, fences, directories } => {
                 self.recover(now, image, *sources, &fences, &directories);
             }
-            Message::Recovered { has_lost_records } => {
-                self.with_boot(now, |boot, _| boot.shard_recovered(has_lost_records))
+            Message::Recovered { missing } => {
+                self.with_boot(now, |boot, _| boot.shard_recovered(missing))
             }
             Message::Cluster(view) => self.take_view(*view),
             Message::DiskStalled(is_stalled) => {

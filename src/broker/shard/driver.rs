@@ -296,6 +296,7 @@ impl Shard {
             metrics: &self.metrics,
             timing: &self.timing,
             tiering: &self.tiering,
+            judge: &self.health.judge,
         };
         reporter.report(now, lent_bytes)
     }

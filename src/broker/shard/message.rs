@@ -17,7 +17,7 @@ use crate::peers::DelegationMessage;
 use crate::quota::{Usage, Verdict};
 use crate::replication::RelayMessage;
 use crate::request::ClusterView;
-use crate::store::{Reply, Sources};
+use crate::store::{MissingRecords, Reply, Sources};
 use crate::types::{ConnectionId, Instant, Lsn, NodeId, TopicPartition, Uuid};
 use crate::wal::Replayed;
 
@@ -95,7 +95,7 @@ pub enum Message {
     },
     /// The sender has recovered its partitions, and its write-ahead log is open.
     Recovered {
-        has_lost_records: bool,
+        missing: MissingRecords,
     },
     Cluster(Box<ClusterView>),
     Balance(Box<BalanceMessage>),

@@ -101,8 +101,8 @@ impl Startup {
             store.recovered(&fences);
             let partitions = store.partitions().count();
             effects.log(Event::Recovered { partitions });
-            let has_lost_records = !store.has_recovered_all();
-            effects.send(ShardId::FIRST, Message::Recovered { has_lost_records });
+            let missing = store.missing_records();
+            effects.send(ShardId::FIRST, Message::Recovered { missing });
         }
     }
 

@@ -19,7 +19,7 @@ use crate::mirror::MirrorReport;
 use crate::node::ClusterNode;
 use crate::partition::{Partition, TierExtent};
 use crate::partitions::{PartitionService, ShardView};
-use crate::replication::ReplicationFigures;
+use crate::replication::{DiskJudge, ReplicationFigures};
 use crate::store::{DiskPace, Skip};
 use crate::types::{
     Address, Instant, NodeId, Now, Offset, PartitionIndex, ShardId, Timestamp, TopicPartition, Uuid,
@@ -229,6 +229,8 @@ pub struct DeviceReport {
     pub is_full: bool,
     /// The replicas give way because the device is slow or hung.
     pub is_slow: bool,
+    /// The device keeps pausing, and disk quorums hide that from clients. Only the first shard knows.
+    pub is_pausing: bool,
     /// The directory is missing or has failed.
     pub is_offline: bool,
     pub pace: Option<DiskPace>,
@@ -328,6 +330,7 @@ pub(super) struct Reporter<'a> {
     pub(super) metrics: &'a Metrics,
     pub(super) timing: &'a Timing,
     pub(super) tiering: &'a Tiering,
+    pub(super) judge: &'a DiskJudge,
 }
 
 impl Reporter<'_> {
@@ -364,7 +367,7 @@ impl Reporter<'_> {
             wal_commit_time: store.figures().commit_time.clone(),
             checkpoint_time: store.figures().checkpoint_time.clone(),
             cleanup: self.cleanup_report(),
-            devices: self.device_reports(),
+            devices: self.device_reports(now.instant),
             placement_version: self.view.placement.version(),
             partition_count: match self.scope {
                 ReportScope::All => partitions.len(),
@@ -423,14 +426,22 @@ impl Reporter<'_> {
         Some(TieringReport { settings, upload_lag, backup_age, obstacle: self.tiering.obstacle() })
     }
 
-    fn device_reports(&self) -> Vec<DeviceReport> {
+    fn device_reports(&self, now: Instant) -> Vec<DeviceReport> {
         let conditions = &self.service.leading().disks.conditions;
+        let has_disk_quorum = || {
+            self.view
+                .image
+                .topics()
+                .flat_map(|it| &it.partitions)
+                .any(|it| it.has_open_disk_quorum())
+        };
         let devices = self.service.store().directories().map(|it| DeviceReport {
             directory_id: it.directory.id,
             log_directory: it.directory.path.clone(),
             free_bytes: it.space.map(|space| space.free_bytes),
             is_full: it.is_full,
             is_slow: conditions.of(self.view.identity.node, it.directory.id).gives_way(),
+            is_pausing: self.judge.is_pausing(now, it.directory.id) && has_disk_quorum(),
             is_offline: false,
             pace: self.service.store().disk_pace(it.directory),
         });
@@ -442,6 +453,7 @@ impl Reporter<'_> {
             free_bytes: None,
             is_full: false,
             is_slow: false,
+            is_pausing: false,
             is_offline: true,
             pace: None,
         });

@@ -151,6 +151,10 @@ fn greeting(
     let (mut text, open) = (String::new(), &all.for_clients);
     let address = listeners::nearest(open);
     let acknowledged = match start.settings.topic_defaults.durability {
+        Durability::Quorum if start.settings.cluster.is_some() => {
+            "on a majority of their disks before they are acknowledged (ack.durability=quorum)"
+        }
+        Durability::Quorum => "on disk before they are acknowledged (ack.durability=quorum)",
         Durability::Disk => "on disk before they are acknowledged (ack.durability=disk)",
         Durability::Memory => {
             "in memory when they are acknowledged, on disk milliseconds later (ack.durability=memory)"

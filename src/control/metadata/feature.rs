@@ -114,7 +114,7 @@ pub const MILLSTREAM_REGISTRY: &str = "millstream.registry";
 /// storage.
 pub const MILLSTREAM_TIERING: &str = "millstream.tiering";
 /// A pseudo-feature that is never enabled. A node lists it in its registration if it knows
-/// elections by the replicas' logs.
+/// elections by the replicas' logs, and disk quorums.
 pub const MILLSTREAM_LOG_REPORTS: &str = "millstream.log.reports";
 /// A pseudo-feature that is never enabled. A broker lists it in its registration if its data is not
 /// that of a clean stop: it has crashed, or runs on a snapshot.

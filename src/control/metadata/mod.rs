@@ -50,11 +50,12 @@ pub use self::log_cuts::LogCut;
 pub(crate) use self::maps::put;
 pub(crate) use self::node::described;
 pub use self::node::{
-    Broker, ControllerNode, DirectoryState, FeatureRanges, RESTORED_EPOCH, UNASSIGNED_DIRECTORY,
+    Broker, ControllerNode, DirectoryState, FeatureRanges, PARTIAL_EPOCH, RESTORED_EPOCH,
+    UNASSIGNED_DIRECTORY,
 };
 pub(crate) use self::producer_jumps::PRODUCER_ID_STEP;
 pub use self::quota::{QuotaEntity, QuotaValue, Quotas};
-pub use self::record::{LogIndex, MetadataRecord, NO_LEADER, PartitionState};
+pub use self::record::{DiskQuorumChange, LogIndex, MetadataRecord, NO_LEADER, PartitionState};
 pub use self::redaction::shown_setting;
 pub use self::topic_name::{InvalidTopicName, name_in_metrics, validate_topic_name};
 

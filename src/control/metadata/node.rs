@@ -15,6 +15,9 @@ pub const UNASSIGNED_DIRECTORY: Uuid = Uuid::from_halves(0, 1);
 /// backup. A controller that does not know this value treats it as an unclean shutdown, like any
 /// other mismatching epoch.
 pub const RESTORED_EPOCH: BrokerEpoch = BrokerEpoch::new(-2);
+/// Another such value: the log directories that are online have all that was synced to them.
+/// Records that were only in memory, or in an offline directory, may be missing.
+pub const PARTIAL_EPOCH: BrokerEpoch = BrokerEpoch::new(-3);
 
 /// A registered broker. The journal stores only the fields from `id` through `log_directories`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

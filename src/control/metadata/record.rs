@@ -156,6 +156,11 @@ pub struct PartitionState {
     pub is_recovering: bool,
     /// The log directory of each replica, as its broker has reported it (KIP-858).
     pub directories: Vec<Uuid>,
+    /// Empty while each in-sync or eligible replica has all committed records on its disk. Otherwise
+    /// the disk quorum is *open*: they have them in memory, and each record is on the disks of a
+    /// majority of these members. Those that were in sync last come first. A member that has lost
+    /// its disk is replaced by [`NO_LEADER`].
+    pub disk_quorum: Vec<NodeId>,
 }
 
 impl PartitionState {
@@ -171,6 +176,10 @@ impl PartitionState {
         let Some(&last) = self.last_known_eligible.first() else { return };
         self.last_known_eligible.truncate(1);
         self.last_known_eligible.extend(self.replicas.iter().filter(|it| **it != last));
+    }
+
+    pub fn has_open_disk_quorum(&self) -> bool {
+        !self.disk_quorum.is_empty()
     }
 
     pub fn is_reassigning(&self) -> bool {
@@ -191,4 +200,30 @@ pub struct LogIndex {
     pub term: u64,
     /// The first journal entry has index 1.
     pub index: u64,
+}
+
+/// What a leader's proposal does to the [disk quorum](PartitionState::disk_quorum).
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum DiskQuorumChange {
+    /// Each proposed in-sync replica has all committed records on its disk.
+    #[default]
+    Close,
+    Keep,
+    /// The proposed in-sync replicas become the members. A majority have them on their disks.
+    Open,
+}
+
+impl DiskQuorumChange {
+    /// The inverse of `as i8`.
+    pub fn from_code(code: i8) -> Option<Self> {
+        [Self::Close, Self::Keep, Self::Open].into_iter().find(|it| *it as i8 == code)
+    }
+
+    pub fn applied(self, members: &[NodeId], in_sync: &[NodeId]) -> Vec<NodeId> {
+        match self {
+            Self::Close => Vec::new(),
+            Self::Keep => members.to_vec(),
+            Self::Open => in_sync.to_vec(),
+        }
+    }
 }

@@ -11,7 +11,7 @@ use crate::shard::ClusterReport;
 type Figure<T> = (&'static str, &'static str, fn(&T) -> u64);
 
 #[rustfmt::skip]
-const REPLICATION: [Figure<ReplicationFigures>; 16] = [
+const REPLICATION: [Figure<ReplicationFigures>; 17] = [
     ("follower_partitions", "Partitions that this broker follows.",
         |it| it.followers),
     ("under_replicated_partitions", "Partitions led here with a replica out of sync.",
@@ -22,6 +22,8 @@ const REPLICATION: [Figure<ReplicationFigures>; 16] = [
         |it| it.at_min_in_sync),
     ("reassigning_partitions", "Partitions led here that are being moved.",
         |it| it.reassigning),
+    ("disk_quorum_partitions", "Partitions led here that commit by a majority of their disks.",
+        |it| it.with_disk_quorum),
     ("in_sync_shrinks_total", "Times that a follower left the in-sync replicas.",
         |it| it.in_sync_shrinks),
     ("in_sync_expansions_total", "Times that a follower joined the in-sync replicas.",

@@ -36,6 +36,8 @@ pub(super) fn write<'a>(page: &mut Page, reports: impl Iterator<Item = &'a Devic
     page.labeled("millstream_log_directory_offline", help, LABEL, any(|it| it.is_offline));
     let help = "Whether the replicas there give way, because the device is slow or hung.";
     page.labeled("millstream_device_slow", help, LABEL, any(|it| it.is_slow));
+    let help = "Whether the device keeps pausing, while disk quorums hide that from clients.";
+    page.labeled("millstream_device_pausing", help, LABEL, any(|it| it.is_pausing));
 
     let help = "Each core's limit for compaction, scrubs and moves while producers use the device.";
     let allowances = least(|it| Some(it.pace?.maintenance_bytes_per_second?.get()));
@@ -84,6 +86,7 @@ mod tests {
             free_bytes: None,
             is_full: false,
             is_slow,
+            is_pausing: false,
             is_offline: false,
             pace: pace.map(|(shortage, allowance)| DiskPace {
                 shortage,
@@ -104,7 +107,9 @@ mod tests {
         let text = page.into_text();
         let samples = text.lines().filter_map(|it| it.strip_prefix("millstream_device_"));
         assert_eq!(
-            samples.filter(|it| !it.starts_with("full")).collect::<Vec<_>>(),
+            samples
+                .filter(|it| !it.starts_with("full") && !it.starts_with("pausing"))
+                .collect::<Vec<_>>(),
             [
                 r#"slow{log_directory="a"} 1"#,
                 r#"slow{log_directory="b\n"} 0"#,

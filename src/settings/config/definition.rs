@@ -217,6 +217,6 @@ pub(super) const LONG_MAX: Option<&str> = Some("9223372036854775807");
 pub(super) const CLEANUP_POLICIES: Allowed = Allowed::SomeOfOrNone(&["compact", "delete"]);
 pub(super) const CODECS: Allowed =
     Allowed::OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]);
-pub(super) const DURABILITIES: Allowed = Allowed::OneOf(&["disk", "memory"]);
+pub(super) const DURABILITIES: Allowed = Allowed::OneOf(&["disk", "quorum", "memory"]);
 pub(super) const GZIP_LEVELS: Allowed = Allowed::WholeOr { from: 1, to: 9, or: -1 };
 pub(super) const TIMESTAMP_TYPES: Allowed = Allowed::OneOf(&["CreateTime", "LogAppendTime"]);

@@ -25,13 +25,19 @@ pub const SCHEMA_VALIDATION: [&str; 2] =
 pub enum Durability {
     /// Once the append is on disk on every required replica.
     Disk,
+    /// Once every in-sync replica has the append, and a majority of the replicas have it on disk.
+    Quorum,
     /// Once the append is in memory. A killed process may lose the last few milliseconds.
     Memory,
 }
 
 impl Durability {
     pub(super) fn from_name(name: &str) -> Self {
-        if name == "memory" { Self::Memory } else { Self::Disk }
+        match name {
+            "memory" => Self::Memory,
+            "quorum" => Self::Quorum,
+            _ => Self::Disk,
+        }
     }
 }
 

@@ -1,6 +1,9 @@
 //! Each replica that may be elected has all committed records: on its disk, or in memory with
 //! `ack.durability=memory`. A record is committed once the high watermark of any replica has passed
 //! it.
+//!
+//! While the disk quorum is open they may have them in memory too, and a majority of its members have
+//! them on disk.
 
 use std::collections::BTreeMap;
 
@@ -84,6 +87,23 @@ impl CommittedEnds {
         let known = self.0.entry(id).or_default();
         let (witness, unclean) = (known.witness, Some((epoch, offset)));
         *known = CommittedEnd { offset, witness, unclean, ..CommittedEnd::default() };
+    }
+
+    /// `running` has the members whose disks can be seen. The others may have all records.
+    pub(crate) fn check_disk_quorum<'a>(
+        &self,
+        id: TopicPartition,
+        members: usize,
+        running: impl Iterator<Item = Option<&'a Partition>>,
+    ) -> Result<(), String> {
+        let lacking = running.filter(|it| self.check(id, *it, Holding::Disk).is_err()).count();
+        if lacking > 0 && 2 * lacking >= members {
+            return Err(format!(
+                "{lacking} of {members} disks lack some of the {} committed offsets",
+                self.end(id)
+            ));
+        }
+        Ok(())
     }
 
     pub(crate) fn check(

@@ -27,8 +27,10 @@ pub(crate) fn check(
     }
     // A follower reports its full disk to the leader in a fetch, but does not fetch while its
     // appends are not durable. Until they are, it may stay in sync.
-    let may_fetch =
-        store.partitions().filter_map(|it| store.slot(it.id)).all(|it| store.is_settled(it));
+    let may_fetch = store
+        .partitions()
+        .filter_map(|it| store.slot(it.id))
+        .all(|it| store.settlement(it).is_settled());
     if state.leader == node {
         Err("still leads")
     } else if may_fetch && state.in_sync_replicas.contains(&node) {

@@ -1,6 +1,6 @@
 //! A simulated cluster administrator. It creates and deletes a topic, reassigns partitions and
-//! reverts reassignments, elects preferred leaders, sets replication throttles, and removes and
-//! adds quorum voters.
+//! reverts reassignments, elects preferred leaders, sets replication throttles and
+//! `ack.durability`, and removes and adds quorum voters.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,6 +53,8 @@ const REFUSALS: [ErrorCode; 6] = [
 pub(crate) struct OperatorRules {
     pub(crate) brokers: Vec<i32>,
     pub(crate) replicas_min: usize,
+    /// If set, partitions get up to five replicas, and `ack.durability` changes.
+    pub(crate) has_disk_quorums: bool,
     /// If set, the operator neither creates nor deletes a topic.
     pub(crate) keeps_topics: bool,
     /// The voters that may be removed.
@@ -104,8 +106,9 @@ impl Operator {
 
     fn any_replicas(&self, view: &mut View<'_>) -> Vec<i32> {
         let mut left = self.rules.brokers.clone();
-        let count =
-            (1 + view.prng.below(4) as usize).clamp(self.rules.replicas_min, left.len().min(3));
+        let (fewest, most) = if self.rules.has_disk_quorums { (2, 5) } else { (1, 3) };
+        let count = (fewest + view.prng.below(4) as usize)
+            .clamp(self.rules.replicas_min, left.len().min(most));
         (0..count).map(|_| left.swap_remove(view.prng.below(left.len() as u64) as usize)).collect()
     }
 
@@ -155,8 +158,23 @@ impl Operator {
             config_operation: 0,
             value: Some(value),
         });
+        self.alter(round, (resource_type, resource_name), &configs);
+    }
+
+    fn switch_durability(&mut self, view: &mut View<'_>, round: &mut Round) {
+        let value = Some(if view.prng.percent(20) { "disk" } else { "quorum" });
+        let config = AlterableConfig { name: "ack.durability", config_operation: 0, value };
+        self.alter(round, (resource_type::BROKER, ""), &[config]);
+    }
+
+    fn alter(
+        &mut self,
+        round: &mut Round,
+        (resource_type, resource_name): (i8, &str),
+        configs: &[AlterableConfig<'_>],
+    ) {
         let resources =
-            [AlterConfigsResource { resource_type, resource_name, configs: Array::new(&configs) }];
+            [AlterConfigsResource { resource_type, resource_name, configs: Array::new(configs) }];
         self.send(
             round,
             &IncrementalAlterConfigsRequest {
@@ -218,6 +236,7 @@ impl Script for Operator {
                 .send(round, &ElectLeadersRequest { topic_partitions: None, ..Default::default() }),
             4..7 if self.rules.voters.len() > 1 => self.describe_quorum(round),
             7 => self.throttle(view, round),
+            8..10 if self.rules.has_disk_quorums => self.switch_durability(view, round),
             _ => self.reassign(view, round, &image),
         }
     }

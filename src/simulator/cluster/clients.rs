@@ -93,6 +93,7 @@ pub(super) fn operator(layout: &ClusterLayout) -> Client {
     Client::scripted(Operator::new(OperatorRules {
         brokers: layout.brokers().map(|node| node_id(node).get()).collect(),
         replicas_min: layout.replicas_min,
+        has_disk_quorums: layout.has_disk_quorums,
         keeps_topics: layout.site > Some(0),
         voters: voters.map(|it| (node_id(it).get(), endpoint(it, CONTROLLER_PORT))).collect(),
     }))

@@ -76,12 +76,14 @@ pub enum ClusterFaultKind {
     AllDisksCrawl,
     /// The packets of one node of a healthy cluster stay delayed.
     DistantNode,
+    /// Several nodes lose power within a few of their effects.
+    PartialBlackout,
 }
 
 impl ClusterFaultKind {
     /// All kinds in declaration order, with their weights. Kinds of weight 0 occur only in runs
-    /// with [`Feature::WornDisks`] or [`Feature::SlowReplicas`].
-    pub(super) const ALL: [(Self, usize); 25] = [
+    /// with [`Feature::WornDisks`], [`Feature::SlowReplicas`] or [`Feature::DiskQuorum`].
+    pub(super) const ALL: [(Self, usize); 26] = [
         (Self::Kill, 6),
         (Self::PowerCut, 6),
         (Self::PowerCutInStart, 2),
@@ -107,6 +109,7 @@ impl ClusterFaultKind {
         (Self::HungDisk, 0),
         (Self::AllDisksCrawl, 0),
         (Self::DistantNode, 0),
+        (Self::PartialBlackout, 0),
     ];
     /// A run has at most one of these, since each lasts as long as all other faults together.
     const EPISODES: [Self; 4] =
@@ -149,7 +152,7 @@ impl ClusterFault {
         self.kind == ClusterFaultKind::CrawlingDisk && self.seed.is_multiple_of(2)
     }
 
-    /// Whether this is a crash that is timed to lose records under `ack.durability=memory`. Such a
+    /// Whether this is a crash that is timed to lose records that no local disk has. Such a
     /// crash waits until its node has committed records that are only in memory. A crash at a
     /// random time would rarely hit those few milliseconds.
     fn aims_at_memory(self) -> bool {
@@ -178,6 +181,9 @@ pub fn cluster_faults(plan: Plan) -> Vec<ClusterFault> {
     if plan.has(Feature::WornDisks) {
         use ClusterFaultKind::{RestoredDisk, RottenFile, RottenSegment, StalledDisk};
         kinds.extend([StalledDisk, RottenSegment, RottenFile, RestoredDisk].repeat(5));
+    }
+    if plan.has(Feature::DiskQuorum) {
+        kinds.extend([ClusterFaultKind::Blackout, ClusterFaultKind::PartialBlackout].repeat(4));
     }
     if plan.has(Feature::MemoryAcks) {
         kinds.extend([ClusterFaultKind::PowerCut, ClusterFaultKind::Blackout].repeat(2));
@@ -258,7 +264,7 @@ impl ClusterWorld<'_> {
     }
 
     fn is_aimed(&self, fault: ClusterFault) -> bool {
-        self.layout.may_lose_records() && fault.aims_at_memory()
+        (self.layout.may_lose_records() || self.layout.has_disk_quorums) && fault.aims_at_memory()
     }
 
     fn is_too_early_for(&self, fault: ClusterFault) -> bool {
@@ -284,6 +290,7 @@ impl ClusterWorld<'_> {
         self.report.cluster.faults[kind as usize] += 1;
         let nanos = lasts_millis * MILLISECOND;
         let crash = Crash { cuts_power: kind != Kind::Kill, down_nanos: nanos };
+        let sooner = |prng: &mut Prng| Crash { down_nanos: prng.below(nanos), ..crash };
         match kind {
             Kind::Kill | Kind::PowerCut if self.is_aimed(fault) => self.crash(node, crash),
             Kind::Kill | Kind::PowerCut => self.nodes[node].doom = Some((prng.below(40), crash)),
@@ -291,8 +298,10 @@ impl ClusterWorld<'_> {
                 self.crash(node, Crash { cuts_power: false, down_nanos: MILLISECOND });
                 self.nodes[node].doom = Some((prng.below(300), crash));
             }
-            Kind::Blackout => (0..self.nodes.len()).for_each(|node| {
-                self.crash(node, Crash { down_nanos: prng.below(nanos), ..crash });
+            Kind::Blackout => (0..self.nodes.len()).for_each(|it| self.crash(it, sooner(prng))),
+            Kind::PartialBlackout => self.nodes.iter_mut().for_each(|node| {
+                let crash = sooner(prng);
+                node.doom = prng.percent(75).then(|| (prng.below(40), crash));
             }),
             Kind::Stop => self.stop(node, nanos),
             Kind::Pause => {

@@ -30,6 +30,8 @@ const SHAPES: [&str; 12] =
     ["x", "xx", "xxx", "xxx", "xxx", "xxx", "xbb", "cbb", "cbbb", "xxxb", "ccxbb", "xxxxx"];
 /// The clusters of runs with `replica.balancing`, which need more brokers than replicas.
 const BALANCED_SHAPES: [&str; 4] = ["xxx", "cbbb", "xxxb", "xxxxx"];
+/// The clusters of runs with disk quorums, which need three replicas.
+const QUORUM_SHAPES: [&str; 6] = ["xxx", "xxx", "xxx", "cbbb", "xxxb", "xxxxx"];
 /// The clusters of mirrored runs.
 const SITE_SHAPES: [&str; 5] = ["x", "xx", "cbb", "xxx", "xxx"];
 
@@ -47,6 +49,7 @@ pub(super) struct ClusterLayout {
     pub(super) elects_uncleanly: bool,
     /// If set, members of the cluster have `ack.durability=memory`.
     pub(super) acknowledges_from_memory: bool,
+    pub(super) has_disk_quorums: bool,
     /// If set, the run removes and adds quorum voters. Such runs never empty a disk, because the
     /// quorum could then lose its majority.
     pub(super) changes_voters: bool,
@@ -88,14 +91,17 @@ fn choose_shape(plan: Plan, prng: &mut Prng) -> (String, usize) {
     }
     let shapes: &[&str] = match plan.kind() {
         RunKind::Mirrored if plan.has(Feature::UncleanElections) => &["cbb", "xxx"],
+        RunKind::Mirrored if plan.has(Feature::DiskQuorum) => &["xxx"],
         RunKind::Mirrored => &SITE_SHAPES,
         _ if plan.has(Feature::ReplicaBalancing) => &BALANCED_SHAPES,
+        _ if plan.has(Feature::DiskQuorum) => &QUORUM_SHAPES,
         _ => &SHAPES,
     };
     let roles = shapes[prng.below(shapes.len() as u64) as usize];
     let brokers =
         roles.matches(['x', 'b']).count() - usize::from(plan.has(Feature::ReplicaBalancing));
-    (roles.to_owned(), brokers.min(if prng.percent(80) { 3 } else { 2 }))
+    let rare = if plan.has(Feature::DiskQuorum) { 5 } else { 2 };
+    (roles.to_owned(), brokers.min(if prng.percent(80) { 3 } else { rare }))
 }
 
 /// The settings that concern clients, which a standalone broker has too.
@@ -182,6 +188,7 @@ impl ClusterLayout {
             min_in_sync,
             elects_uncleanly: plan.has(Feature::UncleanElections),
             acknowledges_from_memory: plan.has(Feature::MemoryAcks),
+            has_disk_quorums: plan.has(Feature::DiskQuorum),
             changes_voters: plan.has(Feature::VoterChanges),
             session_millis: 400 << prng.below(2),
             directories: directories.iter().map(|path| (*path).to_owned()).collect(),
@@ -218,6 +225,7 @@ impl ClusterLayout {
         settings.extend(plan.has(Feature::WornDisks).then(|| "scrub.interval.ms=700".into()));
         settings.extend(self.has_racks.then(|| RACK_AWARE.to_owned()));
         settings.extend(self.acknowledges_from_memory.then(|| "ack.durability=memory".into()));
+        settings.extend(self.has_disk_quorums.then(|| "ack.durability=quorum".into()));
         settings.extend(balanced::settings().filter(|_| plan.has(Feature::ReplicaBalancing)));
         self.common_settings
             .extend(tiering::settings(plan.seed).into_iter().filter(|_| self.is_tiered));

@@ -95,7 +95,8 @@ impl LostDisks {
 
     /// Call for each partition of a new image. A `snapshot` without the mark cannot be told from a
     /// crash, so it may lead if the controller has waited for the other replicas, or has heard all
-    /// that run. No broker could then keep the records that only the absent replicas have.
+    /// that run. No broker could then keep the records that only the absent replicas have. In a
+    /// disk quorum, its report may also let another incomplete log win.
     pub(super) fn watch_election(
         &mut self,
         now: u64,
@@ -106,8 +107,10 @@ impl LostDisks {
         if state.leader == NO_LEADER {
             self.offline_since.entry(id).or_insert(now);
         } else if let Some(since) = self.offline_since.remove(&id)
-            && let Some(snapshot) = snapshot.filter(|it| node_id(*it) == state.leader)
-            && held.committed.check(id, held.nodes[snapshot].replica(id), Holding::Disk).is_err()
+            && snapshot
+                .is_some_and(|it| node_id(it) == state.leader || held.layout.has_disk_quorums)
+            && let Some(leader) = node_index(state.leader)
+            && held.committed.check(id, held.nodes[leader].replica(id), Holding::Disk).is_err()
         {
             let has_waited = now - since >= held.layout.session_millis * MILLISECOND;
             let is_better =

@@ -11,6 +11,7 @@ mod names;
 mod network;
 mod nodes;
 mod old_manifests;
+mod pauses;
 mod routes;
 mod saturation;
 mod sites;

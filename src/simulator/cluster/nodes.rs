@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::layout::{ClusterLayout, node_id};
 use super::network::SocketId;
+use super::pauses::DiskPauses;
 use super::{ClusterEvent, ClusterWorld, MILLISECOND, ShardPlace};
 use crate::broker::{SimBroker, Wish, shard_configs};
 use crate::config::BrokerSettings;
@@ -83,6 +84,7 @@ pub(super) struct SimNode {
     pub(super) stalled_until: u64,
     /// Factor by which disk requests are slower than in a single-node run.
     disk_slowness: u64,
+    pauses: Option<DiskPauses>,
 }
 
 impl SimNode {
@@ -98,6 +100,8 @@ impl SimNode {
             clock_ahead_millis: 0,
             stalled_until: 0,
             disk_slowness: 1 << prng.below(if layout.has_slow_replicas { 2 } else { 5 }),
+            pauses: (layout.has_disk_quorums && !layout.has_slow_replicas)
+                .then(|| DiskPauses::draw(prng)),
         }
     }
 
@@ -357,6 +361,9 @@ impl ClusterWorld<'_> {
                 process.disk_requests += 1;
                 let nanos = if nanos < MILLISECOND { nanos * slowness } else { nanos };
                 let nanos = nanos + self.nodes[place.node].stalled_until.saturating_sub(self.now);
+                let is_healing = self.model.cluster.as_ref().is_some_and(|it| it.is_healing);
+                let pauses = self.nodes[place.node].pauses.filter(|_| !is_healing);
+                let nanos = nanos + pauses.map_or(0, |it| it.delay_nanos(self.now));
                 let disk = self.nodes[place.node].disks.holder_of(number);
                 let nanos = nanos + self.slow_disks.delay_nanos(place.node, disk);
                 self.after(nanos, ClusterEvent::Disk { place, owner, token, number });

@@ -41,6 +41,7 @@ pub struct ClusterCounts {
     pub(super) absent_disks: u64,
     elections: u64,
     eligible_elections: u64,
+    disk_quorum_elections: u64,
     reassignments: u64,
     pub(super) replacements: u64,
     pub(super) balanced: u64,
@@ -62,6 +63,7 @@ impl ClusterCounts {
             ("segments repaired", self.rotten_segments),
             ("leaders elected", self.elections),
             ("eligible leaders elected", self.eligible_elections),
+            ("leaders elected by the logs of a disk quorum", self.disk_quorum_elections),
             ("handovers from slow disks", self.slow_handovers),
             ("slow disks that stayed away", self.absent_disks),
             ("unclean elections", self.unclean_elections),
@@ -86,6 +88,9 @@ impl ClusterCounts {
     pub(super) fn count_change(&mut self, old: &PartitionState, new: &PartitionState) {
         self.elections += u64::from(new.leader != old.leader && new.leader != NO_LEADER);
         self.eligible_elections += u64::from(old.eligible_leaders.contains(&new.leader));
+        self.disk_quorum_elections += u64::from(
+            old.has_open_disk_quorum() && old.leader == NO_LEADER && new.leader != NO_LEADER,
+        );
         self.reassignments += u64::from(old.is_reassigning() && !new.is_reassigning());
     }
 }
@@ -117,6 +122,7 @@ fn describe_partition(state: &PartitionState) -> String {
         ("in sync", &state.in_sync_replicas),
         ("eligible", &state.eligible_leaders),
         ("last known", &state.last_known_eligible),
+        ("disk quorum", &state.disk_quorum),
         ("adding", &state.adding_replicas),
         ("removing", &state.removing_replicas),
     ];

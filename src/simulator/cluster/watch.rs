@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::layout::{node_id, node_index};
 use super::losses::CrashHistory;
 use super::lost_disks::Holdings;
+use super::nodes::SimNode;
 use super::saturation::Saturation;
 use super::{ClusterWorld, ShardPlace};
 use crate::check::complete::{CommittedEnds, Holding};
@@ -192,14 +193,21 @@ impl ClusterWorld<'_> {
         let eligible =
             state.eligible_leaders.iter().filter(|id| node_index(**id) != self.seen.unknown_loss);
         let candidates = state.in_sync_replicas.iter().chain(eligible);
-        let holding = self.holding(id);
+        let holding = if state.has_open_disk_quorum() { Holding::Memory } else { self.holding(id) };
+        let is_visible = |node: &SimNode| {
+            node.is_serving() && node.has_sound_disks() && !node.is_transferring(id)
+        };
+        if only.is_none() {
+            let members = state.disk_quorum.iter().filter_map(|it| node_index(*it));
+            let members = members.filter(|it| Some(*it) != self.seen.unknown_loss);
+            let running = members.map(|it| &self.nodes[it]).filter(|it| is_visible(it));
+            let (count, running) = (state.disk_quorum.len(), running.map(|it| it.replica(id)));
+            let result = self.seen.committed.check_disk_quorum(id, count, running);
+            result.map_err(|what| format!("{what} of {}", self.name_of(id)))?;
+        }
         for index in candidates.filter_map(|id| node_index(*id)) {
             let node = &self.nodes[index];
-            if only.is_none_or(|only| only == index)
-                && node.is_serving()
-                && node.has_sound_disks()
-                && !node.is_transferring(id)
-            {
+            if only.is_none_or(|only| only == index) && is_visible(node) {
                 self.seen.committed.check(id, node.replica(id), holding).map_err(|what| {
                     format!("node {} may lead {}, but {what}", node_id(index), self.name_of(id))
                 })?;

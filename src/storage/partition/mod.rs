@@ -217,7 +217,10 @@ impl Partition {
         let high_watermark = self.high_watermark();
         let mut unstable = self.producers.first_unstable_offset();
         // A marker that ends no open transaction here must be durable too, or a crash could undo it.
-        if let Some((before, _)) = &self.unsynced_transactional {
+        // With other replicas, the high watermark has waited for enough disks.
+        if let Some((before, _)) = &self.unsynced_transactional
+            && !self.replica.has_peers()
+        {
             let unsynced = before.offset.max(self.durable_end.offset);
             unstable = Some(unstable.map_or(unsynced, |it| it.min(unsynced)));
         }
@@ -237,6 +240,13 @@ impl Partition {
     pub fn acknowledges_from_memory(&self, header: &BatchHeader) -> bool {
         self.settings.durability == Durability::Memory
             && (!header.attributes.is_transactional() || planted(Bug::TransactionFromMemory))
+    }
+
+    /// Whether a disk quorum has committed records that this replica's disk still lacks. No client
+    /// waits for those.
+    #[inline]
+    pub fn is_outrun(&self) -> bool {
+        self.replica.quorum_end().is_some_and(|end| end > self.durable_end.offset)
     }
 
     /// Assigns a validated batch its offsets, leader epoch and place in the log.
@@ -298,7 +308,7 @@ impl Partition {
         }
         let (stored, visible) = (self.local_end().offset, self.high_watermark().offset);
         if let Some(timeline) = &mut self.timeline {
-            timeline.progressed(stored, visible, self.replica.slowest_follower, now);
+            timeline.progressed(stored.max(visible), visible, self.replica.slowest_follower, now);
         }
     }
 
@@ -320,7 +330,7 @@ impl Partition {
 
     /// The highest log end that this replica's own state allows for the high watermark.
     ///
-    /// With other replicas, that end never passes a transactional batch or marker that is not yet
+    /// With other replicas, this end never passes a transactional batch or marker that is not yet
     /// durable here. They rely on the high watermark to answer producer retries and to end
     /// transactions, so a crash of this replica must not lose such a batch below it.
     #[inline]
@@ -336,7 +346,17 @@ impl Partition {
 
     #[inline]
     fn advance(&mut self) {
-        self.replica.advance(self.local_end());
-        self.producers.settle_markers(self.high_watermark().offset.min(self.durable_end.offset));
+        let local = self.local_end();
+        match self.replica.quorum_end().filter(|end| *end > local.offset) {
+            None => self.replica.advance(local),
+            limit => self.replica.advance_to(self.end, limit),
+        }
+        let visible = self.high_watermark().offset;
+        let is_safe = self.replica.has_peers();
+        self.producers.settle_markers(if is_safe {
+            visible
+        } else {
+            visible.min(self.durable_end.offset)
+        });
     }
 }

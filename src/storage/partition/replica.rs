@@ -1,6 +1,6 @@
 //! A replica's role, high watermark and waiting fetches. "Durable" refers to the local disk only. A
 //! record is final once it is below the high watermark, which also waits for the other in-sync
-//! replicas.
+//! replicas. With an open disk quorum, other disks can take the place of the local one.
 
 use super::{LogEnd, Waiter, Waiting};
 use crate::log::ReadEnd;
@@ -32,6 +32,8 @@ pub struct LeaderTerms {
     /// has probably been elected.
     pub is_stranded: bool,
     pub handover: Option<HandoverBar>,
+    /// While the disk quorum is open: the end of the records that are committed without this disk.
+    pub quorum_end: Option<Offset>,
 }
 
 /// The appends that a leader refuses while it hands the partition over.
@@ -53,6 +55,8 @@ pub struct Replica {
     pub is_current: bool,
     /// Set once the replica has been in sync with a leader since startup.
     pub was_in_sync: bool,
+    /// Set for an in-sync member of an open disk quorum. It may fetch ahead of its disk.
+    pub is_in_disk_quorum: bool,
     /// The leader that this replica follows, with its epoch, until that has no more records for it.
     pub followed: Option<(NodeId, LeaderEpoch)>,
     /// The last leader epoch without a leader in which the log was reported to the controller.
@@ -113,12 +117,28 @@ impl Replica {
         self.replicated = replicated;
     }
 
+    /// The end of the records that are committed whatever this replica's disk has. `None` if no
+    /// commit can do without that disk.
+    #[inline]
+    pub fn quorum_end(&self) -> Option<Offset> {
+        match self.role {
+            ReplicaRole::Leader(terms) => terms.quorum_end,
+            ReplicaRole::Follower => self.replicated.filter(|_| self.is_in_disk_quorum),
+            ReplicaRole::Standalone => None,
+        }
+    }
+
     /// Raises the high watermark to the local log end `local`, or only to the offset that the other
     /// in-sync replicas have reached if that is lower.
     #[inline]
     pub(super) fn advance(&mut self, local: LogEnd) {
+        self.advance_to(local, self.replicated);
+    }
+
+    #[inline]
+    pub(super) fn advance_to(&mut self, local: LogEnd, limit: Option<Offset>) {
         let before = self.high_watermark.offset;
-        match self.replicated.filter(|replicated| *replicated < local.offset) {
+        match limit.filter(|limit| *limit < local.offset) {
             None if local.offset >= before => {
                 self.high_watermark = ReadEnd { offset: local.offset, place: Some(local.place) };
                 self.visible_bytes = local.bytes;

@@ -19,6 +19,34 @@ use crate::planted::{Bug, planted};
 use crate::types::{Instant, Lsn, Offset, TopicPartition, Uuid};
 use crate::wal::{LaneClaim, Wal};
 
+/// See [`Store::settlement`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Settlement {
+    /// Fetched batches wait for room.
+    Queued,
+    /// All changes are in the log, but its disk has only this range of offsets.
+    Appended {
+        durable_start: Offset,
+        durable_end: Offset,
+    },
+    Settled,
+}
+
+impl Settlement {
+    pub fn is_settled(self) -> bool {
+        self == Self::Settled
+    }
+}
+
+/// Which of the records that were synced a start may not have found. A later value is worse.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum MissingRecords {
+    None,
+    /// Those in log directories that are offline.
+    Offline,
+    Unknown,
+}
+
 impl Store {
     pub fn slot(&self, id: TopicPartition) -> Option<u32> {
         self.table.slot(id)
@@ -79,14 +107,22 @@ impl Store {
         self.table.get(slot).is_some_and(|partition| partition.is_paused())
     }
 
-    /// Whether the follower may report its log start and log end offsets in a fetch. The leader
-    /// takes them as acknowledged, so the changes that led to them must be stored first.
-    pub fn is_settled(&self, slot: u32) -> bool {
+    /// How far the changes of a follower's log are stored. The leader takes the offsets of a fetch
+    /// as acknowledged.
+    pub fn settlement(&self, slot: u32) -> Settlement {
         let partition = &self.table[slot];
-        let Unsettled { queued, end, log_start } = partition.unsettled;
-        let is_durable = partition.durable_end().offset >= end.min(partition.end().offset)
-            && self.lane_of(slot).wal().durable_lsn() >= log_start;
-        queued == 0 && (is_durable || planted(Bug::FetchBeforeCommit))
+        let Unsettled { queued, end, log_start, earlier_start } = partition.unsettled;
+        let durable_end = partition.durable_end().offset;
+        let has_start = self.lane_of(slot).wal().durable_lsn() >= log_start;
+        let is_durable = durable_end >= end.min(partition.end().offset) && has_start;
+        if queued > 0 {
+            Settlement::Queued
+        } else if is_durable || planted(Bug::FetchBeforeCommit) {
+            Settlement::Settled
+        } else {
+            let start = if has_start { partition.log.start_offset() } else { earlier_start };
+            Settlement::Appended { durable_start: start, durable_end }
+        }
     }
 
     /// Reads a part of the log of `slot`.
@@ -287,9 +323,8 @@ impl Store {
         self.lanes.are_ready()
     }
 
-    /// Whether startup found all records that this shard's partitions had acknowledged from disk.
-    pub fn has_recovered_all(&self) -> bool {
-        !self.may_have_lost
+    pub fn missing_records(&self) -> MissingRecords {
+        self.missing
     }
 
     /// The lane that has the partition's entries.

@@ -1,5 +1,6 @@
 //! The append path. An append reserves room first; after that, only a disk failure can fail it. It
-//! is acknowledged when its commit is durable, or earlier with `ack.durability=memory`.
+//! is acknowledged when its commit is durable, or earlier by a disk quorum or with
+//! `ack.durability=memory`.
 
 use super::append::{AppendClass, AppendRequest};
 use super::lane::{Commit, Lack, Lane, LaneIndex, PendingBatch, Queued, ReserveKind, is_bulk};
@@ -7,7 +8,7 @@ use super::lost_resets::{awaits_uploaded_markers, lacks_reset};
 use super::table::Claim;
 use super::{AppendError, Appended, Batch, Outcome, Owner, Reply, Store, StoreEvent, copies};
 use crate::io::{FreeSpace, MemoryRange};
-use crate::partition::{CopyMode, Marker, ProducerBatch};
+use crate::partition::{CopyMode, Marker, Partition, ProducerBatch, ReplicaRole};
 use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, Batches, HEADER_BYTES, is_producer_reset, producer_reset};
 use crate::types::{LeaderEpoch, Now, Offset, Timestamp, TopicPartition};
@@ -15,6 +16,21 @@ use crate::wal::{EntryKind, Logged};
 
 /// Allowance for the entry headers, blocks and chunks that appends need beyond their own bytes.
 const ROOM_SLACK_BYTES: usize = 64 << 10;
+
+/// Whether appends wait for the high watermark alone, which may not need the leader's disk.
+/// A coordinator's always do: it needs its answers in order, also while a disk quorum opens.
+#[inline]
+fn answers_by_watermark(partition: &Partition) -> bool {
+    match partition.replica.role {
+        ReplicaRole::Leader(terms) => terms.quorum_end.is_some() || partition.settings.is_internal,
+        _ => false,
+    }
+}
+
+#[inline]
+fn awaits_quorum(partition: &Partition, reply: Option<Reply>) -> bool {
+    answers_by_watermark(partition) && reply.is_some_and(|it| !it.is_leader_only())
+}
 
 impl Store {
     /// Appends a batch to the partition with the index `slot`.
@@ -43,7 +59,7 @@ impl Store {
 
     /// Appends one partition's validated batches from a fetch response of `response_bytes`. Batches
     /// without room join the same queue as clients' batches. No event follows; the follower polls
-    /// [`Store::is_settled`].
+    /// [`Store::settlement`].
     ///
     /// # Errors
     ///
@@ -270,7 +286,9 @@ impl Store {
             let partition = &self.table[slot];
             let may_be_early = partition.acknowledges_from_memory(batch.header)
                 || planted(Bug::AcknowledgeBeforeCommit);
-            let is_durable = appended.base_offset < partition.durable_end().offset;
+            let is_durable = appended.base_offset < partition.durable_end().offset
+                || partition.replica.has_peers()
+                    && appended.base_offset < partition.high_watermark().offset;
             assert!(is_durable || may_be_early, "what is acknowledged at once is on disk");
         } else if matches!(outcome, Outcome::NoRoom)
             && self.lanes.refuses_waiting(&self.table[slot])
@@ -420,7 +438,8 @@ impl Store {
         let early = partition.acknowledges_from_memory(batch.header)
             || planted(Bug::AcknowledgeBeforeCommit);
         let end = partition.end();
-        let answer = reply.filter(|_| !early).map(|reply| (reply, appended));
+        let is_for_quorum = awaits_quorum(partition, reply);
+        let answer = reply.filter(|_| !early && !is_for_quorum).map(|reply| (reply, appended));
         let (place, bytes) = (prepared.place, prepared.header.total_bytes());
         let is_maintained = partition.settings.cleanup.compact || self.moves.involves(partition.id);
         lane.budget_mut().count_batch(bytes, is_maintained);
@@ -438,9 +457,12 @@ impl Store {
         self.table.count_usage(slot, bytes as u64);
         if early {
             self.watermarks.show(slot, &mut self.table, &mut self.out);
-            return self.acknowledge(slot, reply, appended);
         }
-        Outcome::Pending
+        if early || is_for_quorum {
+            self.acknowledge(slot, reply, appended)
+        } else {
+            Outcome::Pending
+        }
     }
 
     /// Handles a retry of a batch that is already in the log. The retry is acknowledged only when
@@ -466,7 +488,7 @@ impl Store {
         {
             return Outcome::Answered(Ok(appended));
         }
-        if is_here {
+        if is_here || awaits_quorum(partition, reply) {
             return self.acknowledge(slot, reply, appended);
         }
         let answer = reply.map(|reply| (reply, appended));
@@ -531,8 +553,13 @@ impl Store {
             if (releases || partition.log.awaits_first_commit()) && is_online {
                 partition.log.release(&mut self.out.queue(Owner::Log(slot)));
             }
+            let stored = partition.durable_end().offset..end.offset;
             partition.set_durable_end(end);
             partition.time_progress(now.instant);
+            if answer.is_none() && answers_by_watermark(partition) {
+                let checkpoint_until = self.lanes[lane].checkpoints().ran_until(now.instant);
+                self.watermarks.stored(slot, stored, now.instant, checkpoint_until);
+            }
             self.watermarks.show(slot, &mut self.table, &mut self.out);
             if let Some((reply, mut appended)) = answer {
                 appended.at.1 = now.instant;

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::io::DiskResult;
 use crate::log::{CompactionWork, Expired};
-use crate::partition::Producers;
+use crate::partition::{Durability, Producers};
 use crate::types::{Instant, Now, Offset, TopicPartition, Uuid};
 
 impl Store {
@@ -217,7 +217,10 @@ impl Store {
     /// write-ahead log has no room for that.
     pub fn follow_log_start(&mut self, slot: u32, leader_start: Offset) -> bool {
         let partition = &self.table[slot];
-        let start = leader_start.min(partition.high_watermark().offset);
+        let mut start = leader_start.min(partition.high_watermark().offset);
+        if partition.settings.durability == Durability::Disk {
+            start = start.min(partition.durable_end().offset);
+        }
         start <= partition.log.start_offset() || self.move_log_start(slot, start, None)
     }
 

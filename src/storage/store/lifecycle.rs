@@ -6,8 +6,8 @@ use super::jobs::transfers::is_free_to_leave;
 use super::lane::LaneIndex;
 use super::table::Claim;
 use super::{
-    AppendError, PartitionSource, Recovery, RecoveryFault, Store, StoreEvent, StoreFault,
-    TransferRoom, TransferredPartition,
+    AppendError, MissingRecords, PartitionSource, Recovery, RecoveryFault, Store, StoreEvent,
+    StoreFault, TransferRoom, TransferredPartition,
 };
 use crate::io::{DiskError, DiskResult};
 use crate::log::Log;
@@ -32,7 +32,9 @@ impl Store {
         while let Some(partition) = recovery.advance(&self.directories, &mut self.out) {
             self.add(partition);
         }
-        self.may_have_lost |= recovery.may_have_lost();
+        if recovery.may_have_lost() {
+            self.missing = MissingRecords::Unknown;
+        }
         if recovery.is_done() {
             self.keep(recovery.take_offline().into_iter());
         }
@@ -299,7 +301,8 @@ impl Store {
 
     /// Archives the data from previous runs of partitions whose log directory is unavailable.
     pub fn keep(&mut self, sources: impl Iterator<Item = PartitionSource>) {
-        if self.offline.keep(sources.inspect(|_| self.may_have_lost = true)) {
+        let sources = sources.inspect(|_| self.missing = self.missing.max(MissingRecords::Offline));
+        if self.offline.keep(sources) {
             self.next_archive();
         }
     }

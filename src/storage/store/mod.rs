@@ -67,6 +67,7 @@ use crate::planted::{Bug, planted};
 use crate::types::{Instant, Now, Offset, ShardId};
 use crate::wal::WalLimits;
 
+pub use self::access::{MissingRecords, Settlement};
 pub use self::append::{
     AppendAnswer, AppendClass, AppendError, AppendRequest, Appended, Batch, Outcome,
 };
@@ -175,8 +176,7 @@ pub struct Store {
     /// Set once all partitions are recovered. No checkpoint runs before that, since it would omit
     /// some partitions.
     is_recovered: bool,
-    /// Set if startup may not have found all acknowledged records of some partition.
-    may_have_lost: bool,
+    missing: MissingRecords,
 }
 
 impl Store {
@@ -202,7 +202,7 @@ impl Store {
             transfers: Transfers::default(),
             is_stopping: false,
             is_recovered: false,
-            may_have_lost: false,
+            missing: MissingRecords::None,
         }
     }
 

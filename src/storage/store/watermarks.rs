@@ -1,6 +1,6 @@
 //! The store's side of replication: acknowledgements and fetches wait here for the high watermark.
 
-use core::ops::RangeInclusive;
+use core::ops::{Range, RangeInclusive};
 use std::collections::BTreeMap;
 
 use super::append::PendingAnswer;
@@ -9,9 +9,10 @@ use super::table::{Claim, PartitionTable};
 use super::{AppendError, Appended, Outcome, Reply, StoreEvent};
 use crate::partition::{ReplicaRole, Waiter};
 use crate::planted::{Bug, planted};
-use crate::types::Offset;
+use crate::types::{Instant, Offset};
 
-/// Appends that are complete locally and wait for other replicas.
+/// Appends that wait for the high watermark: after the local commit, or at once if a disk quorum
+/// may commit them first.
 #[derive(Debug, Default)]
 pub(super) struct Watermarks {
     /// Pending acknowledgements, by partition index, base offset and arrival order. The arrival
@@ -72,6 +73,21 @@ impl Watermarks {
             return Outcome::Answered(Ok(appended));
         }
         self.await_peers(slot, reply, appended, is_stopping, table)
+    }
+
+    /// Notes that the batches in `offsets` have reached the local disk, for the answers that have
+    /// waited here since their append.
+    pub(super) fn stored(
+        &mut self,
+        slot: u32,
+        offsets: Range<Offset>,
+        now: Instant,
+        checkpoint_until: Instant,
+    ) {
+        for (_, (_, it)) in self.answers.range_mut((slot, offsets.start, 0)..(slot, offsets.end, 0))
+        {
+            (it.at.1, it.checkpoint_until) = (now, checkpoint_until);
+        }
     }
 
     fn await_peers(

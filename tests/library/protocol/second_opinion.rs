@@ -49,8 +49,10 @@ fn words(value: &impl Debug) -> Vec<String> {
     while let Some(at) = words.iter().position(is_unshared) {
         words.drain(at..at + 3);
     }
-    while let Some(at) = words.iter().position(|word| word == "millstream_log_end") {
-        words.drain(at..at + 2);
+    let others = ["millstream_log_end", "millstream_durable_offset", "millstream_disk_quorum"];
+    while let Some(at) = words.iter().position(|word| others.contains(&word.as_str())) {
+        let is_list = words[at + 1] == "[";
+        words.drain(at..at + 2 + usize::from(is_list));
     }
     words
 }

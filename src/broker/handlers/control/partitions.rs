@@ -7,6 +7,7 @@ use crate::controller::{
     ActiveController, Answer, BucketSwap, Command, ControlError, InSyncProposal, PartitionUsage,
     ReplicaLog, UsageReport,
 };
+use crate::metadata::DiskQuorumChange;
 use crate::protocol::messages::alter_partition::{
     AlterPartitionRequest, AlterPartitionResponse, MirrorItemRefusal, PartitionData,
     PartitionResult, ReportedLog, ShardUsage, TopicResult,
@@ -59,7 +60,11 @@ pub(crate) fn alter(ctx: &mut Context<'_>, frame: &Frame<'_>, controller: InOffi
         let partitions = topic.partitions.iter();
         decided.extend(partitions.map(|it| alter_one(controller, leader, topic.topic_id, &it)));
     }
-    let results = decided.iter().map(|(it, isr)| PartitionResult { isr: Array::new(isr), ..*it });
+    let results = decided.iter().map(|(it, [isr, disks])| PartitionResult {
+        isr: Array::new(isr),
+        millstream_disk_quorum: Array::new(disks),
+        ..*it
+    });
     let results: Vec<_> = results.collect();
     let mut rest = &results[..];
     let topics = request.topics.iter().map(|topic| TopicResult {
@@ -119,14 +124,14 @@ fn usage_report(usage: &ShardUsage<'_>) -> UsageReport {
     UsageReport { disk, partitions: partitions.collect() }
 }
 
-/// Applies one partition's change. Returns the partition's result with an empty `isr`, and the
-/// in-sync replicas for the caller to put there.
+/// Applies one partition's change. Returns the partition's result without its lists, and the
+/// in-sync replicas and the disk quorum for the caller to put there.
 fn alter_one(
     controller: &mut ActiveController,
     leader: NodeId,
     topic: Uuid,
     asked: &PartitionData<'_>,
-) -> (PartitionResult<'static>, Vec<i32>) {
+) -> (PartitionResult<'static>, [Vec<i32>; 2]) {
     let with_epochs = asked.new_isr_with_epochs.iter().map(|it| (it.broker_id, it.broker_epoch));
     let members = asked.new_isr.iter().map(|id| (id, -1)).chain(with_epochs);
     let proposal = InSyncProposal {
@@ -135,6 +140,8 @@ fn alter_one(
         partition_epoch: asked.partition_epoch,
         members: members.map(|(id, epoch)| (NodeId::new(id), BrokerEpoch::new(epoch))).collect(),
         is_recovering: asked.leader_recovery_state == 1,
+        disk_quorum: DiskQuorumChange::from_code(asked.millstream_disk_quorum)
+            .unwrap_or(DiskQuorumChange::Keep),
     };
     let partition_index = asked.partition_index;
     let id = TopicPartition { topic, partition: PartitionIndex::new(partition_index) };
@@ -144,7 +151,7 @@ fn alter_one(
     };
     let result =
         PartitionResult { partition_index, error_code: error_code(&altered), ..Default::default() };
-    let Ok(state) = altered else { return (result, Vec::new()) };
+    let Ok(state) = altered else { return (result, Default::default()) };
     let result = PartitionResult {
         leader_id: state.leader.get(),
         leader_epoch: state.leader_epoch.get(),
@@ -152,7 +159,8 @@ fn alter_one(
         partition_epoch: state.partition_epoch,
         ..result
     };
-    (result, state.in_sync_replicas.iter().map(|replica| replica.get()).collect())
+    let lists = [&state.in_sync_replicas, &state.disk_quorum];
+    (result, lists.map(|list| list.iter().map(|replica| replica.get()).collect()))
 }
 
 pub(crate) fn assign_directories(

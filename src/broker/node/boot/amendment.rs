@@ -15,7 +15,7 @@ use crate::metadata::{
     DirectoryState, Image, JournalEntry, LogIndex, MetadataRecord, PartitionState, RESTORED_EPOCH,
 };
 use crate::prng::Prng;
-use crate::store::Sources;
+use crate::store::{MissingRecords, Sources};
 use crate::trace::Event;
 use crate::types::{BrokerEpoch, LeaderEpoch, Offset, TopicPartition, Uuid};
 
@@ -71,7 +71,9 @@ impl Boot {
         self.given_up = own.map(|it| GivenUp { replicas: replicas.collect(), epoch: it.epoch });
         records.extend(self.cuts_of(&image, &records));
         records.extend(self.amended_broker(prng, &image, &replacements, epoch));
-        self.has_lost_records |= !replacements.is_empty();
+        if !replacements.is_empty() {
+            self.missing = MissingRecords::Unknown;
+        }
         let image = self.apply_before_recovery(&image, records);
         self.amended = Some((Arc::clone(&image), sources));
         self.begin_journal(image);
@@ -112,7 +114,9 @@ impl Boot {
         if image.is_member {
             // Store a new incarnation id now. The controller then learns that these replicas may
             // have lost records, even if this run ends before the broker registers.
-            broker.epoch = epoch.min(broker.epoch);
+            if broker.epoch != RESTORED_EPOCH {
+                broker.epoch = epoch;
+            }
             broker.incarnation = Uuid::from_random(|| prng.next_u64());
         }
         Some(MetadataRecord::Broker(broker))

@@ -10,7 +10,7 @@ use super::{Boot, EarlierLog};
 use crate::io::{DiskError, FileName};
 use crate::metadata::Image;
 use crate::planted::{Bug, planted};
-use crate::store::Sources;
+use crate::store::{MissingRecords, Sources};
 use crate::types::Now;
 use crate::wal::{LaneClaim, Replayed};
 
@@ -52,7 +52,9 @@ impl Boot {
         let is_usable = |wal_id: &u64| self.others.lanes_of(directory_of(*wal_id)).is_some();
         let usable = logs.into_iter().filter(|(wal_id, _)| is_usable(wal_id));
         let lanes: Vec<_> = usable.filter_map(|(wal_id, log)| Some((wal_id, log.ok()?))).collect();
-        self.has_lost_records |= lanes.iter().any(|(_, log)| !log.has_files);
+        if lanes.iter().any(|(_, log)| !log.has_files) {
+            self.missing = MissingRecords::Unknown;
+        }
         match sources.add_lanes(lanes, now) {
             Ok(()) => match check_topics(&image, &sources) {
                 Ok(()) => self.survey(image, sources),

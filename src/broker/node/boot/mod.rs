@@ -29,8 +29,9 @@ use crate::metadata::{CarriedRecord, DirectoryState, Image, SnapshotFault};
 use crate::prng::Prng;
 use crate::store::{
     CLEAN_MARKER, DELETED_SUFFIX, JOURNAL_DIRECTORY, KAFKA_REMEDY, META_BYTES_MAX, META_PROPERTIES,
-    METADATA_LOG_POINTER, MetaProperties, Owner, RESTORED_MARKER, Sources, WAL_DIRECTORY,
-    clean_marker, has_kafka_run, journal_snapshot_index, partition_named, wal_id_named,
+    METADATA_LOG_POINTER, MetaProperties, MissingRecords, Owner, RESTORED_MARKER, Sources,
+    WAL_DIRECTORY, clean_marker, has_kafka_run, journal_snapshot_index, partition_named,
+    wal_id_named,
 };
 use crate::trace::Event;
 use crate::types::{ClusterId, Lsn, NodeId, ShardId, Timestamp, Uuid};
@@ -183,8 +184,7 @@ pub struct Boot {
     /// Set if the previous run shut down cleanly with all log directories online, so no segment
     /// ends in a partial write.
     is_closed: bool,
-    /// Set if acknowledged records may have been lost before or during this startup.
-    has_lost_records: bool,
+    missing: MissingRecords,
     /// Known only to the run that finds the operator's marks. If it ends before it has registered,
     /// the stored registration makes the controller distrust all replicas.
     pub(super) given_up: Option<GivenUp>,
@@ -262,7 +262,7 @@ impl Boot {
             directory_id: Uuid::ZERO,
             clean: false,
             is_closed: false,
-            has_lost_records: false,
+            missing: MissingRecords::None,
             given_up: None,
             wals: Vec::new(),
             awaiting_lanes: None,
@@ -295,10 +295,13 @@ impl Boot {
         self.clean
     }
 
-    /// Whether startup found all log directories, and all acknowledged records of the replicas that
-    /// the operator has not set aside.
-    pub fn has_found_all(&self) -> bool {
-        !self.has_lost_records && self.offline.is_empty()
+    /// What startup has not found, apart from the replicas that the operator has set aside.
+    pub fn missing_records(&self) -> MissingRecords {
+        if self.offline.is_empty() {
+            self.missing
+        } else {
+            self.missing.max(MissingRecords::Offline)
+        }
     }
 
     pub fn is_recovered(&self) -> bool {
@@ -377,8 +380,8 @@ impl Boot {
     }
 
     /// Records that a shard has recovered its partitions.
-    pub fn shard_recovered(&mut self, has_lost_records: bool) {
-        self.has_lost_records |= has_lost_records;
+    pub fn shard_recovered(&mut self, missing: MissingRecords) {
+        self.missing = self.missing.max(missing);
         self.recoveries_missing -= 1;
         if self.is_recovered() {
             self.outputs.push_back(BootOutput::Recovered);

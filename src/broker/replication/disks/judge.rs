@@ -77,6 +77,11 @@ impl DiskJudge {
         self.outputs.pop_front()
     }
 
+    /// Whether appends have lately waited long for a directory's disk, again and again.
+    pub fn is_pausing(&self, now: Instant, directory: Uuid) -> bool {
+        self.disks.iter().any(|it| it.id == directory && it.is_pausing(now))
+    }
+
     /// Takes one shard's waits of the window that has just ended.
     pub fn take_waits(&mut self, facts: &JudgeFacts<'_>, all: &[(Uuid, DiskWaits)]) {
         self.list_directories(facts);

@@ -41,6 +41,8 @@ pub struct DiskWaits {
     elapsed: WeightedWait,
     /// The proven length of the longest wait that has not ended.
     pub(super) pending: Duration,
+    /// The proven length of the longest wait that has ended.
+    pub(super) longest: Duration,
 }
 
 impl DiskWaits {
@@ -48,6 +50,7 @@ impl DiskWaits {
         self.proven.add(other.proven);
         self.elapsed.add(other.elapsed);
         self.pending = self.pending.max(other.pending);
+        self.longest = self.longest.max(other.longest);
     }
 
     pub(super) fn total(&self) -> Duration {
@@ -93,7 +96,7 @@ impl WaitTimer {
 
     pub(super) fn read(&self, now: Instant) -> DiskWaits {
         let [proven, elapsed] = [self.proven, now.since(self.begun)].map(WeightedWait::of);
-        DiskWaits { proven, elapsed, pending: Duration::ZERO }
+        DiskWaits { proven, elapsed, pending: Duration::ZERO, longest: self.proven }
     }
 }
 
@@ -196,7 +199,8 @@ impl WaitMeter {
         let mut ended = Vec::new();
         self.directories.retain_mut(|it| {
             if let Some((_, timer)) = it.timed.filter(|(it, timer)| it.is_due_to_disk(timer)) {
-                let running = DiskWaits { pending: timer.proven, ..timer.read(now) };
+                let running =
+                    DiskWaits { pending: timer.proven, longest: Duration::ZERO, ..timer.read(now) };
                 it.waits.get_or_insert_default().add(running);
             }
             ended.extend(it.waits.take().map(|waits| (it.id, waits)));

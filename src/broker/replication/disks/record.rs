@@ -37,6 +37,10 @@ const PROBE_PAUSES: [Duration; 2] = [Duration::from_millis(500), Duration::from_
 const RELAPSE_WITHIN: Duration = Duration::from_secs(600);
 const ABSENCE_MIN: Duration = Duration::from_secs(10);
 const ABSENCE_MAX: Duration = Duration::from_secs(600);
+/// A disk is *pausing* if a wait of this length has ended in this many windows within this time.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSES: usize = 3;
+const PAUSES_WITHIN: Duration = Duration::from_secs(60);
 
 pub(super) fn is_slow(probed: Duration, of_peers: Duration) -> bool {
     probed >= WAIT_MIN.max(of_peers.saturating_mul(SLOW_FACTOR))
@@ -59,6 +63,8 @@ pub(super) struct DiskRecord {
     /// The shards' waits since the last window.
     pub(super) arrived: Option<DiskWaits>,
     windows: VecDeque<(Instant, DiskWaits)>,
+    /// The ends of the last windows with a pause.
+    paused_at: VecDeque<Instant>,
     pub(super) probe: Option<DiskProbe>,
     /// The result of the last probe.
     pub(super) probed: DiskWaits,
@@ -82,6 +88,7 @@ impl DiskRecord {
             is_judged: true,
             arrived: None,
             windows: VecDeque::new(),
+            paused_at: VecDeque::new(),
             probe: None,
             probed: DiskWaits::default(),
             is_suspect: false,
@@ -107,11 +114,17 @@ impl DiskRecord {
     /// Returns the length of the longest wait that outlasts the window.
     pub(super) fn end_window(&mut self, now: Instant) -> Duration {
         let arrived = self.arrived.take().filter(|_| self.is_judged);
+        self.paused_at.extend(arrived.filter(|it| it.longest >= PAUSE_MIN).map(|_| now));
+        self.paused_at.drain(..self.paused_at.len().saturating_sub(PAUSES));
         self.windows.extend(arrived.map(|it| (now, it)));
         self.windows.drain(..self.windows.len().saturating_sub(WINDOWS));
         self.windows.retain(|(at, _)| self.is_judged && now.since(*at) < WINDOW_AGE_MAX);
         let of_probe = self.probe.as_ref().filter(|_| self.is_judged).map(|it| it.timer.proven);
         arrived.map(|it| it.pending).max(of_probe).unwrap_or_default()
+    }
+
+    pub(super) fn is_pausing(&self, now: Instant) -> bool {
+        self.paused_at.len() == PAUSES && now.since(self.paused_at[0]) <= PAUSES_WITHIN
     }
 
     /// The longest wait that `count` windows have reached.

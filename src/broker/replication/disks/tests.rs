@@ -222,3 +222,17 @@ fn a_report_keeps_its_spelling_and_may_have_unknown_words() {
         assert_eq!(DiskReport::parse(text), None);
     }
 }
+
+#[test]
+fn a_disk_that_keeps_pausing_is_named_for_a_minute_and_does_not_give_way() {
+    let mut cluster = ModelCluster::default();
+    let pausing = |it: &ModelCluster| {
+        it.brokers.each_ref().map(|b| b.judge.is_pausing(at(it.now), DIRECTORY))
+    };
+    for pauses in 1..=3 {
+        assert_eq!(cluster.run(3, StalledUntil(cluster.now + 200), QUICK), [Sound]);
+        assert_eq!(pausing(&cluster), [pauses == 3, false, false]);
+    }
+    cluster.run(60, QUICK, QUICK);
+    assert_eq!(pausing(&cluster), [false; 3]);
+}

@@ -348,3 +348,21 @@ fn a_partition_that_returns_during_a_fetch_is_told_its_offsets_again() {
     respond(&mut fetcher, 8);
     assert_eq!(next_fetch(&mut fetcher, 1102), Some((1, 0, 0, 10)), "the new session lasts");
 }
+
+#[test]
+fn fetches_are_short_while_a_disk_has_progress_to_tell() {
+    let (mut fetcher, id) = (parked(), partition(3));
+    let ahead = |durable| FetchPosition { durable: Some(Offset::new(durable)), ..position(9) };
+    respond(&mut fetcher, 7);
+    fetcher.set_step(id, FollowerStep::Fetch(ahead(0)));
+    assert_eq!(next_fetch(&mut fetcher, 1001), Some((1, 1, 0, 1)));
+    respond(&mut fetcher, 7);
+    assert_eq!(next_fetch(&mut fetcher, 1161), Some((2, 0, 0, 10)), "the disk pauses");
+    fetcher.synced(at(1162), id, ahead(4));
+    assert!(fetcher.expects_records(id));
+    respond(&mut fetcher, 7);
+    assert_eq!(next_fetch(&mut fetcher, 1163), Some((3, 1, 0, 1)));
+    fetcher.synced(at(1163), id, position(9));
+    respond(&mut fetcher, 7);
+    assert_eq!(next_fetch(&mut fetcher, 1164), Some((4, 1, 0, 500)));
+}

@@ -53,13 +53,14 @@ impl Led {
             lag_max: Duration::from_secs(1),
             log_start: Offset::ZERO,
             log_end: Offset::new(self.log_end),
+            durable_end: Offset::new(self.log_end),
             high_watermark: Offset::new(self.high_watermark),
             lacks_space: self.lacks_space,
         };
         let leadership = self.leaderships.by_partition.get_mut(&partition(0)).unwrap();
         input(leadership, &facts);
         self.high_watermark =
-            leadership.replicated(&facts).get().clamp(self.high_watermark, self.log_end);
+            leadership.replicated(&facts).1.get().clamp(self.high_watermark, self.log_end);
         self.leaderships.collect_proposal(partition(0));
         self.high_watermark
     }
@@ -203,7 +204,7 @@ fn a_leader_reports_its_recovery_once() {
     let (mut led, state) =
         (Led::new(&[1]), PartitionState { is_recovering: true, ..state(0, &[1]) });
     for expected in [Some(vec![1]), None] {
-        led.with(|it, facts| it.report_start(facts.image, &state));
+        led.with(|it, facts| it.report_start(facts, &state));
         assert_eq!(led.proposed(), expected);
         led.answer(ErrorCode::None, &[1]);
     }

@@ -1,5 +1,6 @@
 //! Unit tests of the replication state machines.
 
+mod disk_quorum;
 mod follower;
 mod leader;
 mod relay;

@@ -80,3 +80,16 @@ fn the_busiest_shard_leaves_a_saturated_connection_until_its_rate_halves() {
     });
     assert_eq!(needs, [true, true, false]);
 }
+
+#[test]
+fn the_progress_of_a_disk_reaches_the_carrier_and_voids_no_result() {
+    let (mut relay, mut fetcher, id) = (FetchRelay::default(), member(0), partition(0));
+    let ahead = FetchPosition { durable: Some(Offset::new(1)), ..position(5) };
+    fetcher.set_step(id, FollowerStep::Fetch(ahead));
+    relay.apply(at(0), ONE, &fetcher.next_report(7).unwrap());
+    assert!(relay.fetcher.is_ahead());
+    fetcher.synced(at(1), id, position(5));
+    relay.apply(at(1), ONE, &fetcher.next_report(8).unwrap());
+    assert!(!relay.fetcher.is_ahead() && fetcher.next_report(9).is_none());
+    assert!(relay.route(id, 100) == Some((ONE, 7)) && fetcher.awaits_relay(id, 7));
+}

@@ -225,6 +225,9 @@ impl Shard {
                 ) && address != active
             });
         }
+        if view.voters_know_disk_quorums != self.view.cluster.voters_know_disk_quorums {
+            self.service.leading_mut().next_check = Instant::new(0);
+        }
         self.view.cluster = view;
     }
 

@@ -5,7 +5,7 @@ use core::fmt::Display;
 use core::ops::Bound;
 use std::collections::BTreeMap;
 
-use super::following::error_name;
+use super::following::{FetcherHost, error_name};
 use super::{Following, ReplicaHost};
 use crate::peers::Lane;
 use crate::protocol::messages::fetch::{FetchResponse, PartitionData};
@@ -63,6 +63,14 @@ fn each_partition<'a>(
 
 impl ReplicaHost<'_> {
     pub(super) fn tick_following(&mut self, now: Now) {
+        let store = self.service.store();
+        self.following.patience.check(now.instant, |id, end| {
+            let partition = store.slot(id).map(|slot| store.partition(slot));
+            partition.is_none_or(|it| it.durable_end().offset >= end.min(it.end().offset))
+        });
+        if self.following.fetchers.values().any(ReplicaFetcher::is_ahead) {
+            self.report_syncs(now);
+        }
         let mut after = Bound::Unbounded;
         while let Some(leader) = next_leader(&self.following.fetchers, &mut after) {
             self.tick_fetcher(now, leader);
@@ -72,6 +80,19 @@ impl ReplicaHost<'_> {
             if !self.tick_link(now, FetchLink { leader, is_shared: true }) {
                 self.following.relays.remove(&leader);
             }
+        }
+    }
+
+    /// After a commit, updates the positions that are ahead of their disks.
+    #[cold]
+    fn report_syncs(&mut self, now: Now) {
+        let committed = self.service.store().wals().map(|it| it.durable_lsn().get()).sum();
+        if std::mem::replace(&mut self.following.committed_entries, committed) == committed {
+            return;
+        }
+        let mut after = Bound::Unbounded;
+        while let Some(leader) = next_leader(&self.following.fetchers, &mut after) {
+            self.fetcher_host(now, leader).iter_mut().for_each(FetcherHost::report_syncs);
         }
     }
 

@@ -12,12 +12,12 @@ use crate::partitions::{PartitionService, ShardView, TierRequest};
 use crate::planted::{Bug, planted};
 use crate::protocol::ErrorCode;
 use crate::replication::{
-    AwaitedAppend, ExtraConnection, FetchRelay, FetchedOffsets, FollowerLog, FollowerStep,
-    LogRepair, LogReports, MoveThrottle, OffsetLookup, ReplicaFetcher, ReplicationFigures,
-    ReplicationThrottle, ReturningReplica, Successions, UnfitBatch,
+    AwaitedAppend, DiskPatience, ExtraConnection, FetchPosition, FetchRelay, FetchedOffsets,
+    FollowerLog, FollowerStep, LogRepair, LogReports, MoveThrottle, OffsetLookup, ReplicaFetcher,
+    ReplicationFigures, ReplicationThrottle, ReturningReplica, Successions, UnfitBatch,
 };
 use crate::shard::Effects;
-use crate::store::Store;
+use crate::store::{Settlement, Store};
 use crate::trace::Event;
 use crate::types::{Instant, LeaderEpoch, Map, NodeId, Now, Offset, TopicPartition};
 
@@ -27,6 +27,8 @@ const THROTTLE_PAUSE_MAX: Duration = Duration::from_millis(500);
 /// checked again after a quarter of its wait, within these limits.
 const STEP_ASIDE_AFTER: Duration = Duration::from_millis(200);
 const ASIDE_PAUSE_MIN: Duration = Duration::from_millis(10);
+/// The same beside a disk quorum, where a healthy disk is overdue now and then.
+const OVERDUE_PAUSE_MIN: Duration = Duration::from_millis(1);
 const ASIDE_PAUSE_MAX: Duration = Duration::from_millis(250);
 /// How long a witness keeps records that it does not know as committed, if the controller does not
 /// react. An earlier release never does.
@@ -45,6 +47,9 @@ pub(in crate::shard) struct Following {
     pub(super) moves: MoveThrottle,
     pub(super) reports: LogReports,
     pub(super) successions: Successions,
+    pub(super) patience: DiskPatience,
+    /// The durable entries of all write-ahead logs when positions were last updated.
+    pub(super) committed_entries: u64,
     pub(in crate::shard) bytes_in: u64,
     pub(super) last_token: u64,
     /// Follows other clusters.
@@ -119,7 +124,8 @@ impl Following {
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let shared = self.relays.values().map(|it| &it.fetcher);
-        self.fetchers.values().chain(shared).filter_map(ReplicaFetcher::deadline).min()
+        let calls = self.fetchers.values().chain(shared).filter_map(ReplicaFetcher::deadline);
+        calls.chain(self.patience.deadline()).min()
     }
 
     pub(super) fn connections(&self) -> usize {
@@ -168,6 +174,7 @@ pub(super) struct FetcherHost<'a> {
     moves: &'a mut MoveThrottle,
     reports: &'a mut LogReports,
     successions: &'a mut Successions,
+    patience: &'a mut DiskPatience,
     bytes_in: &'a mut u64,
     view: &'a ShardView,
     service: &'a mut PartitionService,
@@ -176,8 +183,9 @@ pub(super) struct FetcherHost<'a> {
 
 impl ReplicaHost<'_> {
     pub(super) fn fetcher_host(&mut self, now: Now, leader: NodeId) -> Option<FetcherHost<'_>> {
-        let Following { fetchers, throttle, moves, reports, successions, bytes_in, .. } =
-            &mut *self.following;
+        let Following {
+            fetchers, throttle, moves, reports, successions, patience, bytes_in, ..
+        } = &mut *self.following;
         let fetcher = fetchers.get_mut(&leader)?;
         let Self { view, service, effects, .. } = self;
         Some(FetcherHost {
@@ -188,6 +196,7 @@ impl ReplicaHost<'_> {
             moves,
             reports,
             successions,
+            patience,
             bytes_in,
             view,
             service,
@@ -202,7 +211,8 @@ pub(super) fn error_name(code: i16) -> &'static str {
 
 impl FetcherHost<'_> {
     /// Tells the fetcher the new fetch positions of the partitions that received records. Stops at
-    /// the first partition whose records are not durable yet, unless its disk is slow.
+    /// the first partition whose records are not durable yet, unless its disk is slow or it may fetch
+    /// ahead of that disk.
     pub(super) fn settle(&mut self) {
         let now = self.now.instant;
         while let Some((id, committed)) = self.fetcher.next_unsettled(now) {
@@ -211,7 +221,20 @@ impl FetcherHost<'_> {
                 self.back_off(id, &"the write-ahead log is full");
                 continue;
             }
-            if !self.service.store().is_settled(slot) {
+            let settlement = self.service.store().settlement(slot);
+            let partition = self.service.partition(slot);
+            if partition.replica.is_in_disk_quorum
+                && matches!(settlement, Settlement::Appended { .. })
+            {
+                let (directory, end) = (partition.log.log_directory(), partition.end().offset);
+                let is_over = self.patience.is_over(now, directory.index);
+                let (directory, append) =
+                    (directory.id, AwaitedAppend { id, end: Some(end), is_delayed: false });
+                self.service.leading_mut().disks.meter.awaits(now, directory, append);
+                if !is_over {
+                    return;
+                }
+            } else if !settlement.is_settled() {
                 let Some(pause) = self.await_disk(id, slot) else { return };
                 self.fetcher.set_step(id, FollowerStep::PauseUntil(now.after(pause)));
                 continue;
@@ -220,13 +243,36 @@ impl FetcherHost<'_> {
                 self.fetcher.set_step(id, FollowerStep::LookUp(OffsetLookup::LogStart));
                 continue;
             }
-            let position = self.log(slot).position(committed.start);
+            let position = self.position(slot, committed.start, settlement);
             let pause = (position.offset < committed.end).then(|| self.pause(id, committed.end));
             let step = match pause.flatten() {
                 Some(pause) => FollowerStep::PauseUntil(now.after(pause.min(THROTTLE_PAUSE_MAX))),
                 None => FollowerStep::Fetch(position),
             };
             self.fetcher.set_step(id, step);
+        }
+    }
+
+    fn position(&self, slot: u32, leader_start: Offset, settlement: Settlement) -> FetchPosition {
+        let position = self.log(slot).position(leader_start);
+        match settlement {
+            Settlement::Appended { durable_start, durable_end }
+                if !planted(Bug::ReportMemoryAsDisk) =>
+            {
+                FetchPosition { durable: Some(durable_end), log_start: durable_start, ..position }
+            }
+            _ => position,
+        }
+    }
+
+    /// Tells the fetcher how far the disks have got with the partitions that are ahead of them.
+    pub(super) fn report_syncs(&mut self) {
+        for (id, leader_start) in Vec::from_iter(self.fetcher.ahead()) {
+            let Some(slot) = self.slot(id) else { continue };
+            // If the log has no room for the new start, the next response tries again.
+            self.service.store_mut().follow_log_start(slot, leader_start);
+            let position = self.position(slot, leader_start, self.service.store().settlement(slot));
+            self.fetcher.synced(self.now.instant, id, position);
         }
     }
 
@@ -246,17 +292,21 @@ impl FetcherHost<'_> {
 
     /// Times a partition's wait for its disk. Returns a pause if the fetcher should go on without it.
     fn await_disk(&mut self, id: TopicPartition, slot: u32) -> Option<Duration> {
-        let directory = self.service.partition(slot).log.log_directory().id;
-        let append = AwaitedAppend { id, end: None, is_delayed: false };
-        self.service.leading_mut().disks.meter.awaits(self.now.instant, directory, append);
+        let (now, directory) = (self.now.instant, self.service.partition(slot).log.log_directory());
+        let is_overdue =
+            self.patience.serves_quorum(now) && self.patience.is_over(now, directory.index);
+        let (directory, append) =
+            (directory.id, AwaitedAppend { id, end: None, is_delayed: false });
+        self.service.leading_mut().disks.meter.awaits(now, directory, append);
         let has_other_disks = self.service.store().directories().nth(1).is_some();
         // On a shared connection, other shards wait too.
-        (has_other_disks || self.fetcher.is_relayed()).then_some(())?;
+        (has_other_disks || is_overdue || self.fetcher.is_relayed()).then_some(())?;
         let disks = &self.service.leading().disks;
         let waited = disks.meter.pending(directory)?;
         let is_slow = disks.conditions.of(self.view.identity.node, directory).gives_way();
-        ((is_slow && has_other_disks) || waited >= STEP_ASIDE_AFTER)
-            .then(|| (waited / 4).clamp(ASIDE_PAUSE_MIN, ASIDE_PAUSE_MAX))
+        let pause_min = if is_overdue { OVERDUE_PAUSE_MIN } else { ASIDE_PAUSE_MIN };
+        ((is_slow && has_other_disks) || is_overdue || waited >= STEP_ASIDE_AFTER)
+            .then(|| (waited / 4).clamp(pause_min, ASIDE_PAUSE_MAX))
     }
 
     /// Returns the partition's index in the store. If the store no longer has the partition, as
@@ -279,7 +329,8 @@ impl FetcherHost<'_> {
     fn is_electable(&self, id: TopicPartition) -> bool {
         let (own, state) = (self.view.identity.node, self.view.image.partition(id));
         state.is_none_or(|it| {
-            it.in_sync_replicas.contains(&own) || it.eligible_leaders.contains(&own)
+            let lists = [&it.in_sync_replicas, &it.eligible_leaders, &it.disk_quorum];
+            lists.iter().any(|list| list.contains(&own))
         })
     }
 
@@ -434,6 +485,17 @@ impl FetcherHost<'_> {
         if store.append_fetched(slot, batches, response_bytes, self.now).is_err() {
             return self.back_off(id, &"this node's disk is full or has stalled");
         }
+        let partition = store.partition(slot);
+        if partition.replica.is_in_disk_quorum && !batches.is_empty() {
+            self.patience.appended_in_quorum(self.now.instant);
+        }
+        if self.patience.serves_quorum(self.now.instant)
+            && partition.settings.durability == crate::partition::Durability::Disk
+            && !batches.is_empty()
+        {
+            let directory = partition.log.log_directory().index;
+            self.patience.appended(self.now.instant, directory, id, partition.end().offset);
+        }
         *self.bytes_in += batches.len() as u64;
         if let Some(is_in_sync) = self.throttling(id) {
             self.throttle.charge(self.now.instant, batches.len() as u64, is_in_sync);
@@ -484,6 +546,12 @@ impl FetcherHost<'_> {
     }
 
     fn copy_again(&mut self, id: TopicPartition, slot: u32) {
+        // An election may count on this disk. The fetch makes the leader close the disk quorum.
+        let (own, state) = (self.view.identity.node, self.view.image.partition(id));
+        if state.is_some_and(|it| it.disk_quorum.contains(&own)) {
+            return self
+                .back_off(id, &"it has to be copied again, and is still in the disk quorum");
+        }
         let log = &self.service.partition(slot).log;
         let (directory, start, leader) = (log.directory(), log.start_offset(), self.leader);
         self.effects.log(Event::Cluster(format!(

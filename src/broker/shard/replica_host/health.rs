@@ -46,7 +46,7 @@ pub(in crate::shard) struct ShardHealth {
     /// Log directories whose devices are known to be full.
     full_directories: BTreeSet<Uuid>,
     /// Idle except on the first shard.
-    pub(super) judge: DiskJudge,
+    pub(in crate::shard) judge: DiskJudge,
     /// The controller does not resign for a slow disk before this time.
     pub(super) resigns_from: Instant,
 }

@@ -58,6 +58,7 @@ pub(in crate::shard) fn check_followers(
         service.leading().leaderships.by_partition.keys().copied().collect();
     let mut partitions = service.at(now, view);
     for id in led {
+        partitions.review_policy(id);
         partitions.with_leadership(id, |leadership, facts| leadership.check_lag(facts, next_check));
     }
     service.leading_mut().sessions.retain(|it| connections.get(it).is_some());
@@ -66,6 +67,9 @@ pub(in crate::shard) fn check_followers(
 impl ReplicaHost<'_> {
     /// Sends the pending ISR changes to the controller, if a call is due.
     pub(super) fn alter_partitions(&mut self, now: Now) {
+        if self.service.leading().awaits_disk() {
+            self.service.at(now, self.view).continue_after_disk();
+        }
         if self.service.leading().leaderships.deadline().is_none() {
             return;
         }

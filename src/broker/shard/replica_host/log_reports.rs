@@ -21,7 +21,9 @@ impl ReplicaHost<'_> {
         });
         // A log that is still changing waits for a later round.
         wanted.retain(|(id, _)| {
-            store.slot(*id).is_some_and(|it| store.is_settled(it) && !store.is_truncating(it))
+            store
+                .slot(*id)
+                .is_some_and(|it| store.settlement(it).is_settled() && !store.is_truncating(it))
         });
         let Some((_, address)) = self.view.cluster.controller.clone() else { return };
         if self.peers.pending(Lane::Usage, &address) > 0 {

@@ -4,7 +4,7 @@ use super::Following;
 use crate::metadata::{NO_LEADER, PartitionState};
 use crate::partitions::{PartitionService, ShardView};
 use crate::planted::{Bug, planted};
-use crate::replication::{LeaderPolicy, Leadership, awaits_predecessor};
+use crate::replication::{Leadership, awaits_predecessor};
 use crate::shard::images::partitions_of;
 use crate::types::{LeaderEpoch, NodeId, Now, TopicPartition, Uuid};
 
@@ -47,6 +47,8 @@ impl Roles<'_> {
         let is_listed = state.in_sync_replicas.contains(&self.view.identity.node);
         replica.is_current |= is_listed;
         replica.was_in_sync |= is_listed && state.leader != NO_LEADER;
+        replica.is_in_disk_quorum =
+            is_listed && state.disk_quorum.contains(&self.view.identity.node);
         if state.leader != self.view.identity.node {
             self.follow(now, slot, id, state);
         } else if state.is_recovering && self.service.partition(slot).awaits_comparison() {
@@ -124,16 +126,9 @@ impl Roles<'_> {
         } else if leaderships.update(now.instant, id, state) {
             self.service.leading_mut().wake_followers(id);
         }
-        let settings = &self.view.topics.by_id(id.topic).expect("the image has it").settings;
-        let policy = LeaderPolicy {
-            in_sync_min: settings.in_sync_replicas_min as usize,
-            allows_unclean_election: settings.unclean_election,
-            is_throttled: settings.leader_throttled.contains(id.partition, state.leader),
-        };
-        self.service.at(now, self.view).with_leadership(id, |leadership, facts| {
-            leadership.policy = policy;
-            leadership.report_start(facts.image, state);
-        });
+        let mut partitions = self.service.at(now, self.view);
+        partitions.review_policy(id);
+        partitions.with_leadership(id, |leadership, facts| leadership.report_start(facts, state));
         if self.view.cluster.is_leaving {
             self.service.at(now, self.view).begin_leaving(id);
         }

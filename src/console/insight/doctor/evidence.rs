@@ -34,6 +34,7 @@ pub struct Evidence {
     pub directories: Vec<LogDirectory>,
     /// The node and the path of each log directory whose disk is slow or hung.
     pub(super) slow_directories: Vec<(i32, String)>,
+    pub(super) pausing_directories: Vec<(i32, String)>,
     /// The topics that name throttled replicas.
     pub(super) throttled_topics: BTreeSet<String>,
     pub(super) hanging: Vec<PartitionTransaction>,
@@ -147,6 +148,8 @@ impl Evidence {
         self.memory_waits.extend(waits.max().filter(|it| *it > 0).map(|it| (node.0, it)));
         self.shortfalls.insert(node.0, status.shortfalls);
         self.tiering.add(node.0, status.tiering);
+        let pausing = status.pausing_directories.difference(&status.slow_directories);
+        self.pausing_directories.extend(pausing.map(|it| (node.0, it.clone())));
         self.slow_directories.extend(status.slow_directories.into_iter().map(|it| (node.0, it)));
         let history = figures::ask::<NodeHistory>(cluster, node, &FigureQuery::History(1))?;
         self.core_loads.extend(history.map(|it| (node.0, it.core_loads)));

@@ -7,7 +7,8 @@ use crate::runtime::ObjectiveStanding;
 
 pub(super) fn check(evidence: &Evidence) -> Vec<Diagnosis> {
     let disks = evidence.slow_directories.iter().map(|(node, path)| slow_disk(*node, path));
-    disks.chain(evidence.objectives.standings().filter_map(objective)).collect()
+    let pausing = evidence.pausing_directories.iter().map(|(node, path)| pausing_disk(*node, path));
+    disks.chain(pausing).chain(evidence.objectives.standings().filter_map(objective)).collect()
 }
 
 fn slow_disk(node: i32, path: &str) -> Diagnosis {
@@ -17,6 +18,16 @@ fn slow_disk(node: i32, path: &str) -> Diagnosis {
     let remedy = "check the device, its limits and its other users: the replicas return by \
                   themselves once it is as fast as the others";
     Problem.of("disks", finding, remedy)
+}
+
+fn pausing_disk(node: i32, path: &str) -> Diagnosis {
+    let finding = format!(
+        "log directory {path} of node {node} is on a disk that pauses: writes have waited 100 ms or \
+         more several times in the last minute"
+    );
+    let remedy = "check the device, its limits and its other users: clients will wait for it once \
+                  another replica is away";
+    Warning.of("disks", finding, remedy)
 }
 
 fn objective(standing: &ObjectiveStanding) -> Option<Diagnosis> {

@@ -97,6 +97,10 @@ fn a_slow_disk_is_named() {
         |it| it.slow_directories.push((2, "/data".into())),
         "problem: log directory /data of node 2 is on a slow or hung disk",
     );
+    finds(
+        |it| it.pausing_directories.push((2, "/data".into())),
+        "warning: log directory /data of node 2 is on a disk that pauses",
+    );
 }
 
 #[test]

@@ -14,10 +14,14 @@
 //!    controller then takes the leadership away, which leads back to step 1. If the witness loses
 //!    and knows its records as committed, the logs conflict: both stay, and the operator chooses.
 //!
+//! A partition with an open disk quorum takes the same steps, but waits for enough of its members
+//! without a time limit (`disk_quorum.rs`).
+//!
 //! Only the witnesses are stored. Brokers repeat their reports, so a new controller starts over.
 
 use std::collections::BTreeMap;
 
+use super::disk_quorum::are_enough;
 use super::election::{CandidateGroup, PartitionRules};
 use super::replica_log::{ReplicaLog, ReportedLogs};
 use super::{ActiveController, ControlError};
@@ -78,6 +82,9 @@ impl PartitionRules<'_> {
     /// Whether the election has the reports that it waits for. `None` if it waits for none.
     fn has_enough_logs(&self, state: &PartitionState, logs: &ReportedLogs<'_>) -> Option<bool> {
         let candidates = self.candidates(state).filter(|it| self.needs_logs(state, it))?;
+        if candidates.group == CandidateGroup::DiskQuorum {
+            return Some(self.unreported(state, logs).is_none() && are_enough(state, logs));
+        }
         // A clean stop does not end an earlier doubt, which the witnesses stand for.
         let is_trusted = |replica: &NodeId| match state.witnesses() {
             [] => self.is_beyond_doubt(*replica, logs),

@@ -1,6 +1,7 @@
 //! Derives a partition's next state: in-sync replicas, completion of a reassignment, eligible
 //! leaders, the leader and its epoch. Every partition change goes through this module.
 
+use super::disk_quorum::{self, close_by_election, complete_member, strike_member};
 use super::replica_log::{ReportedLogs, longest_extension, most_complete};
 use crate::controller::maintenance::{choose_leader, is_in_maintenance};
 use crate::controller::placement::first_directory;
@@ -41,6 +42,8 @@ pub(super) struct PartitionRules<'a> {
 /// Why replicas may lead a partition that has no running in-sync replica. The best reason is first.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum CandidateGroup {
+    /// Between them, these members of an open disk quorum have all committed records.
+    DiskQuorum,
     /// By the metadata, they have all committed records.
     Complete,
     /// It led last, but has registered as having lost records.
@@ -134,6 +137,7 @@ impl<'a> PartitionRules<'a> {
         if state.last_known_eligible.first().is_some_and(|last| !replicas.contains(last)) {
             state.last_known_eligible.clear();
         }
+        without(&state.disk_quorum, &replicas).into_iter().for_each(|it| strike_member(state, it));
         for list in [
             &mut state.in_sync_replicas,
             &mut state.eligible_leaders,
@@ -164,12 +168,17 @@ impl<'a> PartitionRules<'a> {
         next.in_sync_replicas = next.in_sync_replicas.iter().copied().filter(is_kept).collect();
         self.end_reassignment(before, &mut next);
         self.note_eligible(before, &mut next);
+        // The leader speaks only for the disks of the in-sync replicas.
+        if before.has_open_disk_quorum() && !next.has_open_disk_quorum() {
+            next.eligible_leaders.clear();
+        }
         let mut witnesses = before.witnesses().to_vec();
         self.elect(before, &mut next, &mut witnesses);
         if next.leader == NO_LEADER {
             self.remember_last_leader(before, &mut next);
         }
         self.list_witnesses(&mut next, witnesses);
+        self.order_disk_quorum(&mut next);
         let is_safe = next.in_sync_replicas.len() >= self.in_sync_min(&next.replicas);
         if !self.tracks_eligible || is_safe && !planted(Bug::ControllerKeepsEligibleLeaders) {
             next.eligible_leaders.clear();
@@ -189,9 +198,11 @@ impl<'a> PartitionRules<'a> {
     }
 
     /// Whether the new replicas of a reassignment are in sync. Unlike Kafka, also waits until
-    /// `min.insync.replicas` of the remaining replicas are in sync.
+    /// `min.insync.replicas` of the remaining replicas are in sync, and until their disks have all
+    /// committed records.
     pub(super) fn may_end_reassignment(&self, state: &PartitionState) -> bool {
-        if !state.is_reassigning() {
+        let is_open = state.has_open_disk_quorum() && !planted(Bug::ControllerMovesDiskQuorum);
+        if !state.is_reassigning() || is_open {
             return false;
         }
         let target = without(&state.replicas, &state.removing_replicas);
@@ -267,11 +278,17 @@ impl<'a> PartitionRules<'a> {
     pub(super) fn candidates(&self, state: &PartitionState) -> Option<Candidates> {
         let may_lose = self.settings.allows_unclean || planted(Bug::ControllerElectsOutOfSync);
         let last_leader = state.last_known_eligible.get(..1);
+        let is_open = state.has_open_disk_quorum();
+        let will_report = |it| self.is_online(state, it) && self.reports_logs(it);
+        let members = (is_open && disk_quorum::suffice(state, will_report))
+            .then(|| [&state.eligible_leaders[..], &state.disk_quorum].concat());
+        let has_others = is_open || !state.eligible_leaders.is_empty();
         let groups = [
+            (CandidateGroup::DiskQuorum, members.as_deref()),
             // Without KIP-966, the last in-sync replica stays listed while it is offline.
-            (CandidateGroup::Complete, Some(&state.in_sync_replicas[..])),
+            (CandidateGroup::Complete, (!is_open).then_some(&state.in_sync_replicas[..])),
             (CandidateGroup::Complete, Some(&state.eligible_leaders[..])),
-            (CandidateGroup::LastLeader, last_leader.filter(|_| state.eligible_leaders.is_empty())),
+            (CandidateGroup::LastLeader, last_leader.filter(|_| !has_others)),
             (CandidateGroup::Any, may_lose.then_some(&state.replicas[..])),
         ];
         groups.into_iter().find_map(|(group, among)| {
@@ -288,6 +305,7 @@ impl<'a> PartitionRules<'a> {
                 let is_doubted = !replicas.iter().any(|it| self.is_beyond_doubt(*it, &[]));
                 !state.witnesses().is_empty() || is_doubted && state.replicas.len() > 1
             }
+            CandidateGroup::DiskQuorum => return true,
             // Even a single candidate's log is needed: groups go back to its end.
             CandidateGroup::LastLeader | CandidateGroup::Any => true,
         };
@@ -304,17 +322,23 @@ impl<'a> PartitionRules<'a> {
             return Some((*sure.unwrap_or(&replicas[0]), false));
         }
         let logs = self.logs?;
+        let may_doubt = !self.settings.allows_unclean && self.settings.has_witnesses;
         let best = most_complete(logs, replicas).unwrap_or(replicas[0]);
         let is_doubted = match group {
             // An earlier doubt lasts until all replicas have agreed with a leader.
             CandidateGroup::Complete => {
                 !self.is_beyond_doubt(best, logs) || !state.witnesses().is_empty()
             }
+            CandidateGroup::DiskQuorum => {
+                let is_doubted = !state.witnesses().is_empty()
+                    || logs.iter().any(|(replica, _)| !self.is_beyond_doubt(*replica, logs));
+                return Some((complete_member(state, logs)?, is_doubted && may_doubt));
+            }
             CandidateGroup::LastLeader => true,
             CandidateGroup::Any => return Some((best, false)),
         };
         let leader = longest_extension(logs, best).unwrap_or(best);
-        Some((leader, is_doubted && !self.settings.allows_unclean && self.settings.has_witnesses))
+        Some((leader, is_doubted && may_doubt))
     }
 
     /// Whether the logs show that `replica` lacks records which `leader` knows as committed, and so
@@ -346,10 +370,13 @@ impl<'a> PartitionRules<'a> {
         };
         (state.leader, state.in_sync_replicas) = (leader, vec![leader]);
         state.eligible_leaders.retain(|it| *it != leader && !self.lacks_committed(*it, leader));
-        if group != CandidateGroup::Complete {
+        if matches!(group, CandidateGroup::LastLeader | CandidateGroup::Any) {
             state.eligible_leaders.clear();
             state.is_recovering = true;
             witnesses.clear();
+        }
+        if state.has_open_disk_quorum() {
+            close_by_election(state, self.logs.unwrap_or_default());
         }
         if is_doubted {
             witnesses.clone_from(&state.replicas);

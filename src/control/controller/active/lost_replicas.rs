@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use super::disk_quorum::{strike_member, suffice};
 use super::election::{PartitionRules, without};
 use super::{ActiveController, ControlError};
 use crate::metadata::{
@@ -27,6 +28,16 @@ fn set_directory(state: &mut PartitionState, broker: NodeId, directory: Uuid) {
 /// Removes the broker from the partition's ISR and other lists of election candidates, unless it
 /// holds the only replica. Returns true if that leaves no candidate.
 fn strike_off(state: &mut PartitionState, broker: NodeId) -> bool {
+    if !state.has_open_disk_quorum() {
+        return unlist(state, broker);
+    }
+    // Its registration may have struck the member already.
+    strike_member(state, broker);
+    unlist(state, broker);
+    state.in_sync_replicas.is_empty() && !suffice(state, |_| true)
+}
+
+fn unlist(state: &mut PartitionState, broker: NodeId) -> bool {
     let led_last = state.last_known_eligible.first() == Some(&broker);
     let is_listed = led_last || state.complete_replicas().contains(&broker);
     if state.replicas.len() == 1 || !is_listed {
@@ -119,7 +130,7 @@ impl ActiveController {
     ///
     /// # Errors
     ///
-    /// The broker has no such replica, or an empty one would replace the only complete one.
+    /// The broker has no such replica, or an empty one would replace one that an election needs.
     pub fn assign_directory(
         &mut self,
         id: TopicPartition,
@@ -137,7 +148,9 @@ impl ActiveController {
             && registered.has_online_directory(directory);
         // The setting asks for another replica's records, which an only replica cannot have.
         let may_lose = rules.settings.allows_unclean && state.replicas.len() > 1;
-        if is_empty && !may_lose && is_only_complete(state, broker) {
+        // The election may need the old disk, should another member never return.
+        let is_awaited = state.in_sync_replicas.is_empty() && state.disk_quorum.contains(&broker);
+        if is_empty && !may_lose && (is_awaited || is_only_complete(state, broker)) {
             self.empty_replicas.insert((id, broker), directory);
             return Err(ControlError::IneligibleReplica);
         }

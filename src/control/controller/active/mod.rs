@@ -8,6 +8,7 @@
 mod balancing;
 mod comparison;
 mod cuts;
+mod disk_quorum;
 mod election;
 mod error;
 mod lost_replicas;

@@ -3,7 +3,7 @@
 use super::election::PartitionRules;
 use super::{ActiveController, ControlError};
 use crate::controller::maintenance::is_in_maintenance;
-use crate::metadata::{NO_LEADER, PartitionState};
+use crate::metadata::{DiskQuorumChange, NO_LEADER, PartitionState};
 use crate::planted::{Bug, planted};
 use crate::trace::Event;
 use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, TopicPartition};
@@ -22,6 +22,7 @@ pub struct InSyncProposal {
     /// The proposed replicas, each with the broker epoch of its last fetch, or -1 (KIP-903).
     pub members: Vec<(NodeId, BrokerEpoch)>,
     pub is_recovering: bool,
+    pub disk_quorum: DiskQuorumChange,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,6 +38,7 @@ impl InSyncProposal {
             !members.is_empty() && members.iter().all(|it| state.in_sync_replicas.contains(it));
         let is_valid = replicas.count() == members.len()
             && (members.contains(&self.leader) || may_succeed)
+            && (members.contains(&self.leader) || self.disk_quorum != DiskQuorumChange::Open)
             && (!self.is_recovering || state.is_recovering && members.len() == 1);
         let is_stale = self.partition_epoch < state.partition_epoch;
         if self.leader_epoch > state.leader_epoch || self.partition_epoch > state.partition_epoch {
@@ -150,7 +152,9 @@ impl ActiveController {
             }
         }
         let is_recovering = proposal.is_recovering;
-        let mut next = PartitionState { in_sync_replicas, is_recovering, ..state.clone() };
+        let disk_quorum = proposal.disk_quorum.applied(&state.disk_quorum, &in_sync_replicas);
+        let mut next =
+            PartitionState { in_sync_replicas, is_recovering, disk_quorum, ..state.clone() };
         let in_sync_min = rules.settings.in_sync_min.min(state.replicas.len());
         if !next.in_sync_replicas.contains(&state.leader)
             && next.in_sync_replicas.len() < in_sync_min

@@ -90,8 +90,8 @@ impl ActiveController {
     /// Registers a broker and returns its new epoch.
     ///
     /// On input, `broker.epoch` describes the broker's data: it is the epoch of the previous run if
-    /// no records were lost since, `RESTORED_EPOCH` if the data was restored from a backup, and
-    /// -1 otherwise. It does not speak for the replicas that the operator has `given_up`.
+    /// no records were lost since, `RESTORED_EPOCH` if the data was restored from a backup,
+    /// `PARTIAL_EPOCH`, or -1. It does not speak for the replicas that the operator has `given_up`.
     ///
     /// # Errors
     ///
@@ -141,6 +141,7 @@ impl ActiveController {
                 {
                     self.settle_partitions(Some(id));
                 }
+                self.restart_in_disk_quorums(&broker);
                 self.report_missing_disks(&broker);
                 // Use the record's offset as epoch: heartbeats then show if the broker has applied
                 // the record.

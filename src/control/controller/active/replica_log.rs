@@ -38,12 +38,20 @@ impl ReplicaLog {
         end <= self.start || end <= self.end && (epoch.is_none() || self.position(end).0 == epoch)
     }
 
-    /// Whether this log has all records of `other` and more, and none that `other` has deleted.
+    /// Whether this log has all records of `other` and more.
+    pub(super) fn continues(&self, other: &Self) -> bool {
+        let is_later = self.last().0 >= other.last().0 || other.end <= self.start;
+        self.end > other.end && is_later && self.contains(other.last())
+    }
+
+    /// Whether this log continues `other`, and has no record that `other` has deleted.
     fn extends(&self, other: &Self) -> bool {
-        self.end > other.end
-            && self.start >= other.start
-            && self.last().0 >= other.last().0
-            && self.contains(other.last())
+        self.continues(other) && self.start >= other.start && self.last().0 >= other.last().0
+    }
+
+    /// Whether both logs end with the same record, and this one has none that `other` has deleted.
+    pub(super) fn ends_with(&self, other: &Self) -> bool {
+        self.last() == other.last() && self.start >= other.start
     }
 }
 

@@ -27,8 +27,9 @@ pub(super) fn try_framed<'a>(
     Ok(writer.into_bytes())
 }
 
-/// The replicas, then the in-sync, removing, adding, eligible and last known eligible replicas.
-fn node_lists(state: &PartitionState) -> [Vec<i32>; 6] {
+/// The replicas, then the in-sync, removing, adding, eligible and last known eligible replicas, and
+/// the disk quorum.
+fn node_lists(state: &PartitionState) -> [Vec<i32>; 7] {
     let lists = [
         &state.replicas,
         &state.in_sync_replicas,
@@ -36,6 +37,7 @@ fn node_lists(state: &PartitionState) -> [Vec<i32>; 6] {
         &state.adding_replicas,
         &state.eligible_leaders,
         &state.last_known_eligible,
+        &state.disk_quorum,
     ];
     lists.map(|nodes| nodes.iter().map(|node| node.get()).collect())
 }
@@ -117,7 +119,7 @@ impl RecordEncoder {
     }
 
     fn partition(self, id: TopicPartition, state: &PartitionState) -> Vec<u8> {
-        let [replicas, in_sync, removing, adding, eligible, last_known] = node_lists(state);
+        let [replicas, in_sync, removing, adding, eligible, last_known, disks] = node_lists(state);
         let record = wire::PartitionRecord {
             partition_id: id.partition.get(),
             topic_id: id.topic,
@@ -132,6 +134,7 @@ impl RecordEncoder {
             directories: Array::new(&state.directories),
             eligible_leader_replicas: if_changed(&[], &eligible),
             last_known_elr: if_changed(&[], &last_known),
+            millstream_disk_quorum: Array::new(&disks),
         };
         framed(record_type::PARTITION, self.partition_version(), &record)
     }
@@ -162,6 +165,7 @@ impl RecordEncoder {
             directories: if_changed(&before.directories, &after.directories),
             eligible_leader_replicas: eligible,
             last_known_elr: last_known,
+            millstream_disk_quorum: Array::new(&new[6]),
         };
         framed(record_type::PARTITION_CHANGE, self.partition_version(), &record)
     }

@@ -98,6 +98,7 @@ fn partition_of(record: &wire::PartitionRecord<'_>) -> PartitionState {
         last_known_eligible: nodes(record.last_known_elr.unwrap_or_default()),
         is_recovering: record.leader_recovery_state == 1,
         directories,
+        disk_quorum: nodes(record.millstream_disk_quorum),
         ..PartitionState::default()
     }
 }
@@ -115,6 +116,7 @@ fn merge(state: &mut PartitionState, change: &wire::PartitionChangeRecord<'_>) {
             *list = nodes(new);
         }
     }
+    state.disk_quorum = nodes(change.millstream_disk_quorum);
     if let Some(directories) = change.directories {
         state.directories = Vec::from_iter(directories);
     }

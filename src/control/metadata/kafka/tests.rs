@@ -59,6 +59,7 @@ fn partition(partition_id: i32, version: i16) -> Vec<u8> {
         directories: Array::new(&[ID; 3]),
         eligible_leader_replicas: Some(Array::new(&[2])),
         last_known_elr: Some(Array::new(&[3])),
+        ..Default::default()
     };
     framed(PARTITION, version, &record)
 }

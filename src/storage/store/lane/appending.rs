@@ -51,6 +51,8 @@ impl Lane {
             // Coordinators' records are small, and much else waits for them.
             DiskShortage::Bytes => !partition.settings.is_internal,
             _ if is_bulk => true,
+            // A disk that pauses must not fill its next commit, or all appends would wait for it.
+            _ if wal.staged().1 >= light && partition.replica.quorum_end().is_some() => true,
             _ if bytes >= BLOCK_BYTES.min(config.sync_bytes / 4)
                 && partition.acknowledges_from_memory(header) =>
             {
@@ -166,6 +168,9 @@ impl Lane {
             return None;
         }
         let partition = table.change(slot);
+        if self.log.wal().durable_lsn() >= partition.unsettled.log_start {
+            partition.unsettled.earlier_start = partition.log.start_offset();
+        }
         let meta = partition.next_entry(EntryKind::LogStart, partition.log.end());
         let logged = self.log.log_urgent(&meta, &payload);
         partition.log_start_moved(start, logged.generation);

@@ -26,6 +26,8 @@ use crate::wal::EntryKind;
 /// appends are held back, which bounds the duration of a round.
 const PARTITION_COMMITS_MAX: usize = 4;
 const QUEUE_COMMITS_MAX: usize = 16;
+/// Both limits for a disk that a quorum of others has outrun, since no client waits for its round.
+const OUTRUN_COMMITS_MAX: usize = 64;
 /// A partition that cannot be logged within this number of commits syncs its segment instead.
 const BLOCKED_COMMITS_MAX: u64 = 2;
 /// A sync also writes the partition's logged bytes that its segment lacks. Clients wait for at most
@@ -48,13 +50,17 @@ impl Lane {
         let Some(queue) = self.rounds.queue_of(&table[slot]) else { return false };
         let (queue, commit) = (&self.rounds.queues[queue], config.wal.commit_bytes_max);
         let own = self.rounds.partitions.get(&slot);
+        let is_in_quorum = table[slot].replica.quorum_end().is_some();
+        let (own_max, queue_max) = match table[slot].is_outrun() || own.is_none() && is_in_quorum {
+            true => (OUTRUN_COMMITS_MAX, OUTRUN_COMMITS_MAX),
+            false => (PARTITION_COMMITS_MAX, QUEUE_COMMITS_MAX),
+        };
         // Held-back batches occupy memory that all requests share, and one slow disk could exhaust
         // it. On other disks than the first, only the size of the round's entry is limited.
         own.is_some_and(|it| it.waiting.len() * HEADER_BYTES >= commit)
             || directories.share_device(queue.directory, FIRST)
-                && (own.is_some_and(|it| it.waiting_bytes >= PARTITION_COMMITS_MAX * commit)
-                    || queue.bytes() >= QUEUE_COMMITS_MAX * commit
-                        && !table[slot].settings.is_internal)
+                && (own.is_some_and(|it| it.waiting_bytes >= own_max * commit)
+                    || queue.bytes() >= queue_max * commit && !table[slot].settings.is_internal)
     }
 
     /// Advances the running rounds, and begins those that are due.

@@ -19,6 +19,8 @@ pub(crate) struct Unsettled {
     pub(crate) end: Offset,
     /// LSN of the entry that last moved the log start offset.
     pub(crate) log_start: Lsn,
+    /// A log start offset that is durable although that entry is not.
+    pub(crate) earlier_start: Offset,
 }
 
 #[derive(Debug)]

@@ -7,7 +7,7 @@ use crate::types::LeaderEpoch;
 const NEW_DISK: Uuid = Uuid::from_halves(3, 3);
 
 /// A log with these epochs and start offsets.
-fn log(epochs: &[(i32, i64)], high_watermark: i64, end: i64) -> ReplicaLog {
+pub(super) fn log(epochs: &[(i32, i64)], high_watermark: i64, end: i64) -> ReplicaLog {
     ReplicaLog {
         end: Offset::new(end),
         high_watermark: Offset::new(high_watermark),
@@ -16,7 +16,7 @@ fn log(epochs: &[(i32, i64)], high_watermark: i64, end: i64) -> ReplicaLog {
     }
 }
 
-fn committed(end: i64) -> ReplicaLog {
+pub(super) fn committed(end: i64) -> ReplicaLog {
     log(&[(0, 0)], end, end)
 }
 
@@ -29,7 +29,7 @@ impl ControlBench {
         (bench, id)
     }
 
-    fn restart(&mut self, id: i32, has_crashed: bool, change: impl FnOnce(&mut Broker)) {
+    pub(super) fn restart(&mut self, id: i32, has_crashed: bool, change: impl FnOnce(&mut Broker)) {
         let epoch = self.broker(id).epoch;
         self.start_as(id, |broker| {
             let crashed = has_crashed.then_some(MILLSTREAM_CRASHED);
@@ -41,12 +41,12 @@ impl ControlBench {
         self.controller.tick(self.now, &self.settings);
     }
 
-    fn report(&mut self, id: TopicPartition, broker: i32, log: ReplicaLog) {
+    pub(super) fn report(&mut self, id: TopicPartition, broker: i32, log: ReplicaLog) {
         self.controller.take_log(id, NodeId::new(broker), self.state(id).leader_epoch, log);
         self.controller.tick(self.now, &self.settings);
     }
 
-    fn crash_and_report(&mut self, id: TopicPartition, broker: i32, log: ReplicaLog) {
+    pub(super) fn crash_and_report(&mut self, id: TopicPartition, broker: i32, log: ReplicaLog) {
         self.restart(broker, true, |_| ());
         self.report(id, broker, log);
     }
@@ -59,7 +59,7 @@ impl ControlBench {
     }
 
     /// The leader and the witnesses.
-    fn lead(&self, id: TopicPartition) -> (i32, Vec<i32>) {
+    pub(super) fn lead(&self, id: TopicPartition) -> (i32, Vec<i32>) {
         let state = self.state(id);
         (state.leader.get(), state.witnesses().iter().map(|it| it.get()).collect())
     }

@@ -2,6 +2,7 @@
 
 mod balancing;
 mod comparisons;
+mod disk_quorums;
 mod levels;
 mod mirrors;
 mod random;
@@ -227,6 +228,14 @@ impl ControlBench {
     fn proposal(&self, id: TopicPartition, members: &[NodeId]) -> InSyncProposal {
         let PartitionState { leader, leader_epoch, partition_epoch, .. } = *self.state(id);
         let members = members.iter().map(|it| (*it, self.broker(it.get()).epoch)).collect();
-        InSyncProposal { leader, leader_epoch, partition_epoch, members, is_recovering: false }
+        let disk_quorum = crate::metadata::DiskQuorumChange::Keep;
+        InSyncProposal {
+            disk_quorum,
+            leader,
+            leader_epoch,
+            partition_epoch,
+            members,
+            is_recovering: false,
+        }
     }
 }

@@ -281,7 +281,13 @@ fn invariants_hold_under_random_requests_and_faults() {
 #[test]
 fn each_planted_bug_breaks_an_invariant() {
     let bugs = Bug::ALL.iter().filter(|bug| format!("{bug:?}").starts_with("Controller"));
-    let missed = bugs.filter(|bug| {
+    // These requests open no disk quorum: see `disk_quorums.rs`.
+    let elsewhere = [
+        Bug::ControllerElectsLongestLog,
+        Bug::ControllerAsksEmptiedDisk,
+        Bug::ControllerMovesDiskQuorum,
+    ];
+    let missed = bugs.filter(|bug| !elsewhere.contains(bug)).filter(|bug| {
         plant(Some(**bug));
         (0..SEEDS).try_for_each(run).is_ok()
     });

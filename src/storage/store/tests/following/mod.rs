@@ -132,7 +132,8 @@ impl Follower {
     }
 
     fn is_done(&self) -> bool {
-        let is_done = |slot| self.store.is_settled(slot) && !self.store.is_truncating(slot);
+        let is_done =
+            |slot| self.store.settlement(slot).is_settled() && !self.store.is_truncating(slot);
         self.store.slot(ID).map_or(!self.store.is_removing(), is_done)
     }
 
@@ -349,7 +350,7 @@ fn a_restart_keeps_the_high_watermark_below_the_log_end() {
     follower.restart();
     assert_eq!(follower.content(), second);
     assert_eq!(follower.store.partition(0).high_watermark().offset, high_watermark);
-    assert!(follower.store.has_recovered_all());
+    assert_eq!(follower.store.missing_records(), crate::store::MissingRecords::None);
     (follower.wals, follower.generation) = (Vec::new(), 1);
     follower
         .perform(DiskOp::RemoveDirectory {
@@ -358,7 +359,11 @@ fn a_restart_keeps_the_high_watermark_below_the_log_end() {
         .unwrap();
     follower.perform(DiskOp::SyncDirectory { path: FileName::new("data/wal") }).unwrap();
     follower.restart();
-    assert!(!follower.store.has_recovered_all(), "the write-ahead logs are gone");
+    assert_eq!(
+        follower.store.missing_records(),
+        crate::store::MissingRecords::Unknown,
+        "the write-ahead logs are gone"
+    );
 }
 
 /// An unclean election may truncate a log at any offset, including one in a gap left by compaction.
