@@ -1,6 +1,7 @@
 //! Hands the directories of a stopped Millstream node to Kafka.
 
 mod directory;
+mod disk_quorums;
 mod lowered;
 mod replica;
 
@@ -76,13 +77,14 @@ impl ExportPlan {
         let replicas = stored_replicas(&image, sources, &homes)?;
         let tiered = image.topics().filter(|topic| asks_for_tiering(&topic.settings));
         let mut obstacles = Vec::from_iter(tiered.map(|topic| Obstacle::tiered_topic(&topic.name)));
-        let snapshot = plan_metadata_log(disk, node, &image).map_err(|it| obstacles.push(it));
+        // Without a clean stop, records that were acknowledged from its memory may be lost.
+        let is_clean =
+            disk.read_file(&root.join(CLEAN_MARKER))? == Some(clean_marker(node.node, false));
+        let snapshot =
+            plan_metadata_log(disk, node, &image, is_clean).map_err(|it| obstacles.push(it));
         let completions = files.map(&replicas, |disk, replica| replica.plan(disk));
         let completions = all_or_obstacles(completions, obstacles)?;
 
-        // Without a clean stop, a topic with `ack.durability=memory` may have lost records.
-        let is_clean =
-            disk.read_file(&root.join(CLEAN_MARKER))? == Some(clean_marker(node.node, false));
         let own = image.brokers.get(&node.node);
         let epoch = own.filter(|_| is_clean).map_or(UNKNOWN_EPOCH, |own| own.epoch);
         let mut handover = vec![
@@ -257,6 +259,7 @@ fn plan_metadata_log(
     disk: Disk<'_>,
     node: &NodeDirectories,
     image: &Image,
+    is_clean: bool,
 ) -> Result<Vec<Change>, Obstacle> {
     let unready = |problem: String| {
         let cure = "start Millstream, and stop it once `millstream cluster health` passes";
@@ -272,7 +275,17 @@ fn plan_metadata_log(
     }
     let log = SurvivingLog::read(metadata, node.node, Uuid::ZERO, &mut |op| disk.0.perform(op));
     let log = log.map_err(unready)?;
-    let plan = || lowered::plan_snapshot(&log, &node.metadata_log(), image.cluster_id);
+    // A start stores its registration without endpoints, until it has joined the cluster.
+    let had_joined = image.brokers.get(&node.node).is_some_and(|it| !it.endpoints.is_empty());
+    let plan = || {
+        let has_all = is_clean && had_joined;
+        match disk_quorums::endangered_topic(&log, image.cluster_id, node.node, has_all)? {
+            Some(topic) => {
+                Err(format!("only a majority of its disks is known to have all of {topic}"))
+            }
+            None => lowered::plan_snapshot(&log, &node.metadata_log(), image.cluster_id),
+        }
+    };
     let changes = log.damage().map_or_else(plan, Err);
     changes.map_err(|problem| unready(format!("the metadata log in {metadata}: {problem}")))
 }

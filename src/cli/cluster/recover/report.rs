@@ -58,7 +58,8 @@ impl RecoveryReport<'_> {
         let states = topics.into_iter().flat_map(|topic| topic.states().map(move |it| (topic, it)));
         let rows = states.filter_map(|(topic, (id, state))| {
             let complete = state.complete_replicas();
-            (self.node.is_restored || !complete.contains(&self.node.id)).then(|| {
+            let is_complete = complete.contains(&self.node.id) && !state.has_open_disk_quorum();
+            (self.node.is_restored || !is_complete).then(|| {
                 Json::object([
                     ("topic", Json::text(&topic.name)),
                     ("partition", id.partition.get().into()),
