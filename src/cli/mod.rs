@@ -3,6 +3,7 @@
 #[macro_use]
 mod failure;
 
+mod acknowledgement;
 mod acls;
 mod admin_port;
 pub mod bench;

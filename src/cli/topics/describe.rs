@@ -4,6 +4,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use super::{replication_factor, with_remedy};
+use crate::cli::acknowledgement::acknowledgement;
 use crate::cli::failure::unless_incomplete;
 use crate::cli::json::Json;
 use crate::cli::names::TopicsArg;
@@ -96,6 +97,8 @@ fn describe_one(
         Err(ClientError::Unsupported { .. }) => Vec::new(),
         other => other?,
     };
+    let replicas = topic.partitions.iter().map(|it| it.replicas.len()).min().unwrap_or(1);
+    let meaning = acknowledgement(-1, replicas, &settings);
     let own = settings.into_iter().filter(|setting| setting.is_own(&resource));
     let settings: Vec<(String, String)> = own
         .map(|setting| (setting.name, setting.value.unwrap_or_else(|| "(hidden)".to_owned())))
@@ -104,13 +107,14 @@ fn describe_one(
     let extent = Extent::of(cluster, topic, is_tiered)?;
     gaps.extend(extent.gap.clone());
     if json {
-        return print_json(&description(topic, &settings, &extent));
+        return print_json(&description(topic, &meaning, &settings, &extent));
     }
     let replicas = replication_factor(topic);
     let mut text = format!("topic         {}\n", topic.name);
     text += &format!("id            {}\n", topic.id);
     text += &format!("partitions    {}\n", topic.partitions.len());
     text += &format!("replicas      {replicas}\n");
+    text += &format!("acks=all      {meaning}\n");
     for (at, (name, value)) in settings.iter().enumerate() {
         let label = if at == 0 { "settings" } else { "" };
         text += &format!("{label:<14}{name}={value}\n");
@@ -136,7 +140,12 @@ fn row(info: &PartitionInfo, extent: &Extent) -> Vec<String> {
     [info.index.to_string(), leader, replicas, in_sync].into_iter().chain(numbers).collect()
 }
 
-fn description(topic: &TopicInfo, settings: &[(String, String)], extent: &Extent) -> Json {
+fn description(
+    topic: &TopicInfo,
+    meaning: &str,
+    settings: &[(String, String)],
+    extent: &Extent,
+) -> Json {
     let settings = settings.iter().map(|(name, value)| (name.clone(), Json::text(value)));
     let partitions = topic.partitions.iter().map(|info| {
         let replicas = [
@@ -154,6 +163,7 @@ fn description(topic: &TopicInfo, settings: &[(String, String)], extent: &Extent
         ("name", Json::text(&topic.name)),
         ("id", Json::text(topic.id)),
         ("internal", Json::Bool(topic.is_internal)),
+        ("acknowledgement", Json::text(meaning)),
         ("settings", Json::Object(settings.collect())),
         ("partitions", Json::list(partitions)),
     ])
