@@ -37,7 +37,7 @@ GATE_CLIENTS = """
 """
 GATE_CLUSTERS = """
     kills partitions power_cuts founding full_disk failed_directory reassignment rolling_restart tiered_storage
-    serializers mirror_manual kafka_broker all_transactions
+    serializers mirror_manual kafka_broker all_transactions any_disk_may_stall majority_keeps_commits
 """
 # The gate runs each Rust test, but the random and exhaustive ones on fewer cases.
 GATE_SIZES = {
@@ -132,7 +132,8 @@ LONG = [
         MILLSTREAM_RELEASED=$(tests/released/build 9e93ce5)
         MILLSTREAM_PREVIOUS=$(tests/released/build 074560c)
         MILLSTREAM_FORMAT_10=$(tests/released/build 64d6b5e)
-        export MILLSTREAM_RELEASED MILLSTREAM_PREVIOUS MILLSTREAM_FORMAT_10
+        MILLSTREAM_FORMAT_15=$(tests/released/build 5a31662)
+        export MILLSTREAM_RELEASED MILLSTREAM_PREVIOUS MILLSTREAM_FORMAT_10 MILLSTREAM_FORMAT_15
         for release in 2.8.2 3.7.2 3.8.1 3.9.1 4.0.1 4.1.1; do tests/chaos/earlier-kafka $release; done
         tests/chaos/mirror-maker
         tests/chaos/object-stores seaweedfs kafka
