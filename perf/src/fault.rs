@@ -1,4 +1,4 @@
-//! A disk that slows down or hangs under load. The same broker is measured before and after.
+//! A disk that slows down, pauses or hangs under load. The same broker is measured before and after.
 
 use std::sync::mpsc::channel;
 use std::time::Duration;
@@ -21,6 +21,7 @@ const LEAD_SECONDS: u64 = 2;
 const GENERATOR_START_MAX: Duration = Duration::from_millis(400);
 /// The fault outlasts the measured seconds by this much. Then the generator gets its last responses.
 const TRAIL_SECONDS: u64 = 2;
+const PAUSE_PERIOD: Duration = Duration::from_secs(3);
 
 /// The `fault` of a workload. In a cluster it strikes the node of the active controller.
 #[derive(Clone, Copy, Debug, Deserialize)]
@@ -31,6 +32,8 @@ pub(crate) struct DiskFault {
     /// With 0, the disk hangs. A limit that is left out stays that of the healthy disk.
     writes_per_second: Option<u64>,
     bytes_per_second: Option<u64>,
+    /// If set, the disk is faulty only for this long, once in each `PAUSE_PERIOD`.
+    pause_millis: Option<u64>,
     /// The time between the fault and the measured seconds.
     grace_seconds: u64,
 }
@@ -60,12 +63,17 @@ impl DiskFault {
             // Both waits end early if the generator does.
             let _ = ended.recv_timeout(GENERATOR_START_MAX + Duration::from_secs(LEAD_SECONDS));
             let before = warnings()?;
-            self.set(disk, true)?;
-            let seconds = self.grace_seconds + turn.seconds + TRAIL_SECONDS;
-            let _ = ended.recv_timeout(Duration::from_secs(seconds));
-            let after = warnings();
-            self.set(disk, false)?;
-            Ok(after? - before)
+            let whole = Duration::from_secs(self.grace_seconds + turn.seconds + TRAIL_SECONDS);
+            let (length, period) = self
+                .pause_millis
+                .map_or((whole, whole), |it| (Duration::from_millis(it), PAUSE_PERIOD));
+            for _ in 0..whole.as_secs().div_ceil(period.as_secs()) {
+                self.set(disk, true)?;
+                let _ = ended.recv_timeout(length);
+                self.set(disk, false)?;
+                let _ = ended.recv_timeout(period.saturating_sub(length));
+            }
+            Ok(warnings()? - before)
         };
         let (measured, warnings) = thread::scope(|scope| {
             let striking = scope.spawn(strike);
@@ -103,7 +111,7 @@ fn with_healthy(mut figures: Figures, healthy: &Figures) -> Figures {
     figures.insert(RETRIED.to_owned(), of(&figures, ERRORS) - of(&figures, FAILURES));
     figures.insert(ERRORS.to_owned(), of(healthy, ERRORS) + of(&figures, FAILURES));
     for (name, value) in healthy {
-        if name == PRODUCED || name.starts_with("ack p99 ms") {
+        if name == PRODUCED || name.contains(" p99 ms") {
             figures.insert(format!("healthy {name}"), *value);
         }
     }
