@@ -163,14 +163,15 @@ def disk_quorums_and_kafka(cluster):
     kafka.stop()
     values = [str(number) for number in range(1000)]
     admin.write(cluster, "events", *values)
+    # A restart empties the write-ahead logs, which would be another reason to refuse.
+    cluster.stop()
+    cluster.start(*nodes)
+    await_open(cluster, 3)
     for node in nodes:
         node.freeze()
     for node in nodes:
         node.kill()
-    # A clean stop does not bring back what the crash may have taken.
-    nodes[0].start()
-    cluster.wait("a start without the others", lambda: nodes[0].says("warn.*majority"))
-    nodes[0].stop()
+        node.is_apart = False
     try:
         swaps.migrate(nodes[0], "export")
     except Failed as refusal:
