@@ -77,7 +77,7 @@ impl Lane {
                 is_stopping || directories.is_full(self.rounds.queues[queue].directory);
             self.rounds.queues[queue].due = None;
             self.advance_rounds(queue, is_draining, now, handovers, table, out);
-            if self.is_due(queue, now, is_stopping, config) {
+            if self.is_due(queue, now, is_stopping, config, table) {
                 self.begin_round(queue, now, config, table, out);
                 self.advance_rounds(queue, is_draining, now, handovers, table, out);
             }
@@ -90,6 +90,7 @@ impl Lane {
         now: Instant,
         is_stopping: bool,
         config: &StoreConfig,
+        table: &PartitionTable,
     ) -> bool {
         let queue = &mut self.rounds.queues[queue];
         if queue.slots().is_empty() {
@@ -113,7 +114,11 @@ impl Lane {
             commits_max = (commits_max * count).min(QUEUE_COMMITS_MAX);
         } else if queue.is_awaited() {
             // Small batches wait for the commit in flight anyway, and may become worth a sync.
-            let is_large = |slot| self.rounds.partitions[slot].waiting_bytes >= config.sync_bytes;
+            // On a disk that others have outrun, each round would log them until the log is full.
+            let is_large = |slot: &u32| {
+                self.rounds.partitions[slot].waiting_bytes >= config.sync_bytes
+                    && !table[*slot].is_outrun()
+            };
             return !log.wal().is_committing() || queue.slots().iter().any(is_large);
         }
         if is_stopping || self.admission.lacks_checkpoint() || commits >= commits_max {

@@ -2,7 +2,7 @@
 //! later.
 
 use super::*;
-use crate::partition::ReplicaRole;
+use crate::partition::{LeaderTerms, ReplicaRole};
 
 struct Busy {
     world: World,
@@ -212,6 +212,27 @@ fn default_batches(mut world: World) -> (u64, u64) {
         DiskPace::default()
     });
     (world.store.wal().written().1 * 100 / (1600 * 15_600), work.operations)
+}
+
+/// The disk completes nothing. If others commit in its place, no round may fill the log meanwhile.
+#[test]
+fn a_leader_s_hung_disk_takes_requests_while_others_commit_them() {
+    let accepted = |quorum_end: i64| {
+        let mut world = with_real_sizes(Durability::Disk, DiskShortage::Nothing);
+        let terms =
+            LeaderTerms { quorum_end: Some(Offset::new(quorum_end)), ..LeaderTerms::default() };
+        (0..16).for_each(|slot| world.store.lead(slot, terms, Offset::new(i64::MAX)));
+        let accepts = |number: &u32| {
+            let has_room = world.store.has_room(15_600);
+            world.append_of(100 + i64::from(*number), number % 16, 0, &[7; 15_600]);
+            world.store.tick(world.now);
+            world.store.end_turn(world.now);
+            has_room
+        };
+        (0..1000).take_while(accepts).count()
+    };
+    assert_eq!(accepted(i64::MAX), 1000);
+    assert!(accepted(0) < 1000);
 }
 
 fn limit_operations(world: &mut World, operations: u64) {
