@@ -12,7 +12,7 @@ use crate::Result;
 pub(crate) type Figures = BTreeMap<String, f64>;
 
 /// All figure names, in display order.
-pub(crate) const NAMES: [&str; 51] = [
+pub(crate) const NAMES: [&str; 53] = [
     "topics made ms",
     "start ms",
     "all partitions served ms",
@@ -23,6 +23,7 @@ pub(crate) const NAMES: [&str; 51] = [
     "transactions a second",
     "commit p50 ms",
     "commit p99 ms",
+    "healthy commit p99 ms",
     "commit p99.9 ms",
     "EndTxn p50 ms",
     "EndTxn p99 ms",
@@ -36,6 +37,7 @@ pub(crate) const NAMES: [&str; 51] = [
     ACK_MAX,
     "end to end p50 ms",
     "end to end p99 ms",
+    "healthy end to end p99 ms",
     "end to end p99.9 ms",
     "rebalance ms",
     "slowest rebalance ms",
