@@ -196,7 +196,7 @@ fn wrong_lines_of_the_file_are_named() {
     };
     let errors = refused_with("# ours\nnum.partitions=none\nack.durability=tape\n", &[]);
     let words = "broker.properties:2: num.partitions=none: expected a whole number from 1\n\
-                 broker.properties:3: ack.durability=tape: expected disk, quorum or memory\n";
+                 broker.properties:3: ack.durability=tape: expected one of disk, quorum, memory\n";
     assert!(errors.ends_with(words), "{errors}");
     let errors = refused_with("num.partitoins=3\n", &["--strict"]);
     let words =

@@ -105,7 +105,10 @@ fn refusals_say_what_would_do() {
             &[("cleanup.policy", "delete,shrink")],
             "cleanup.policy=delete,shrink: expected any of compact, delete",
         ),
-        (&[("ack.durability", "none")], "ack.durability=none: expected disk, quorum or memory"),
+        (
+            &[("ack.durability", "none")],
+            "ack.durability=none: expected one of disk, quorum, memory",
+        ),
         (
             &[("min.compaction.lag.ms", "10"), ("max.compaction.lag.ms", "5")],
             "min.compaction.lag.ms=10: expected at most max.compaction.lag.ms, which is 5",
