@@ -55,6 +55,15 @@ impl Partitions<'_> {
         refusal: AskError,
     ) -> Option<Answer> {
         let (partition, position) = (self.store.partition(slot), &read.position);
+        // A slow disk delays the news of the election, and the successor need not wait for that.
+        let leadership = self.leading.leaderships.by_partition.get(&partition.id);
+        if position.leader_epoch > partition.leader_epoch
+            && leadership.is_some_and(|it| {
+                it.has_yielded_to(read.follower.node, partition.settings.is_internal)
+            })
+        {
+            return Some(Answer::Read(Err(AskError::NotHere)));
+        }
         let state = self.view.image.partition(partition.id);
         if state.is_none_or(|it| it.leader != read.follower.node) {
             return Some(Answer::Read(Err(refusal)));

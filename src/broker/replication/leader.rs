@@ -578,6 +578,13 @@ impl Leadership {
             && self.followers.iter().any(|it| it.is_in_sync && it.disk != DiskCondition::Hung)
     }
 
+    /// Whether a handover may have elected `node`, which then has all records of `acks=1`: either
+    /// the partition has been drained, or it `takes_none` of them.
+    pub fn has_yielded_to(&self, node: NodeId, takes_none: bool) -> bool {
+        let is_handover = self.proposal.as_ref().is_some_and(|it| it.is_handover);
+        is_handover && self.is_proposed(node) && (self.drain.is_some() || takes_none)
+    }
+
     fn review_drain(&mut self, now: Instant) {
         let Some((bar, since)) = &mut self.drain else { return };
         if now.since(*since) < DRAIN_TIME_MAX && self.disk.gives_way() {

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | has not heard of the election | records, or `UNKNOWN_LEADER_EPOCH` if the fetch has the new epoch |
 //! | has further records | those; `UNKNOWN_LEADER_EPOCH` while the fetch has the earlier epoch |
-//! | has no further records, or is Kafka or an earlier release | another error, which ends the wait |
+//! | has no further records, has handed over from a slow disk, or is Kafka or an earlier release | another error, which ends the wait |
 //!
 //! The log that results is one that the new leader could also have had if its metadata had come
 //! late. So committed records are safe however the wait ends.

@@ -406,6 +406,23 @@ fn a_slow_leader_refuses_appends_until_its_handover_is_decided() {
 }
 
 #[test]
+fn a_successor_needs_nothing_more_from_a_leader_only_while_that_hands_over() {
+    let has_yielded = |led: &Led| {
+        led.leaderships.by_partition[&partition(0)].has_yielded_to(NodeId::new(2), false)
+    };
+    let mut led = Led::caught_up();
+    led.log_end = 20;
+    led.review([Slow, Sound, Sound]);
+    for follower in [2, 3] {
+        assert!(!has_yielded(&led));
+        led.fetch(follower, 20);
+    }
+    assert_eq!((led.proposed(), has_yielded(&led)), (Some(vec![2, 3]), true));
+    led.answer(ErrorCode::InvalidRequest, &[]);
+    assert!(!has_yielded(&led));
+}
+
+#[test]
 fn a_slow_leader_resumes_if_its_successors_do_not_catch_up() {
     let mut led = Led::caught_up();
     led.log_end = 20;
