@@ -97,7 +97,8 @@ def cut_while_stalled(cluster, disks, stalled, values):
 @case("chaos")
 def majority_keeps_commits(cluster, rounds=3, absent_every=1):
     """All nodes lose power while a disk stalls. Two of them resume with all acknowledged records."""
-    disks = found_on_disks(cluster, {"replica.lag.time.max.ms": 120_000})
+    # The minimum is that of a new cluster's topics. With 1, a stalled node's fencing could leave one candidate.
+    disks = found_on_disks(cluster, {"replica.lag.time.max.ms": 120_000, "min.insync.replicas": 2})
     nodes, dice, acknowledged = list(disks), random.Random(1), []
     admin.create(cluster, "events", [[1, 2, 3]])
     traffic = Traffic(cluster)
