@@ -191,7 +191,7 @@ impl Log {
         }
     }
 
-    /// Defers segment writes until [`Log::release`] reports that the first batch is durable in the
+    /// Defers all disk requests until [`Log::release`] reports that the first batch is durable in the
     /// write-ahead log. This guarantees that the write-ahead log knows every partition for which
     /// this broker has written a segment. Startup relies on that to detect segments from another
     /// source.
@@ -575,7 +575,8 @@ impl Log {
             return;
         }
         let absent = matches!(self.directory_state, Directory::Missing | Directory::Unfinished);
-        if absent && !self.starved {
+        // A start takes a directory that no write-ahead log mentions for a sign of a deleted log.
+        if absent && !self.starved && !self.awaits_first_commit {
             self.directory_state = Directory::Creating;
             let path = self.directory.clone();
             queue.push(token(Step::CreateDirectory), DiskOp::CreateDirectory { path });

@@ -12,6 +12,7 @@ use crate::log::{Part, ReadEnd};
 use crate::planted::plant;
 use crate::prng::Prng;
 use crate::record::Batches;
+use crate::store::MissingRecords;
 use crate::wal::{Replay, Replayed, directory_name};
 
 const ID: TopicPartition =
@@ -336,6 +337,19 @@ fn the_active_segment_is_removed_once_the_leader_has_deleted_all_records() {
     }
 }
 
+/// Otherwise a crash could leave what looks like the remains of a deleted write-ahead log.
+#[test]
+fn a_partition_gets_its_directory_only_after_its_first_commit() {
+    for seed in 0..20 {
+        let mut follower = Follower::new(seed);
+        follower.fetch(0, Content::default());
+        while follower.perform(DiskOp::List { path: FileName::new("data/t-0") }).is_err() {
+            assert!(follower.step(), "{seed}: it gets no directory");
+        }
+        assert!(follower.store.partition(0).durable_end().offset > Offset::ZERO, "{seed}");
+    }
+}
+
 #[test]
 fn a_restart_keeps_the_high_watermark_below_the_log_end() {
     let mut follower = Follower::new(1);
@@ -350,7 +364,7 @@ fn a_restart_keeps_the_high_watermark_below_the_log_end() {
     follower.restart();
     assert_eq!(follower.content(), second);
     assert_eq!(follower.store.partition(0).high_watermark().offset, high_watermark);
-    assert_eq!(follower.store.missing_records(), crate::store::MissingRecords::None);
+    assert_eq!(follower.store.missing_records(), MissingRecords::None);
     (follower.wals, follower.generation) = (Vec::new(), 1);
     follower
         .perform(DiskOp::RemoveDirectory {
@@ -361,7 +375,7 @@ fn a_restart_keeps_the_high_watermark_below_the_log_end() {
     follower.restart();
     assert_eq!(
         follower.store.missing_records(),
-        crate::store::MissingRecords::Unknown,
+        MissingRecords::Unknown,
         "the write-ahead logs are gone"
     );
 }
