@@ -1,6 +1,5 @@
 """With `ack.durability=quorum`, no single disk delays a commit, and a majority of disks keeps it."""
 
-import contextlib
 import os
 import random
 import re
@@ -84,11 +83,11 @@ def any_disk_may_stall(cluster):
 
 
 def cut_while_stalled(cluster, disks, stalled, values):
-    """Offers `values` while one disk stalls, and then cuts the power of all nodes. Returns the acknowledged ones."""
-    leader, acknowledged = cluster.leader("events"), []
+    """Has `values` acknowledged while one disk stalls, and then cuts the power of all nodes."""
+    leader = cluster.leader("events")
     with disks[stalled].stalled():
-        with contextlib.suppress(TimeoutError):
-            acknowledged.extend(it for it in values if admin.offer(leader, "events", it).error_code == 0)
+        for value in values:
+            expect("the answer", admin.offer(leader, "events", value).error_code, 0)
         say(f"cut the power while the disk of {stalled} stalls")
         for node, disk in disks.items():
             if node is not stalled:
@@ -99,7 +98,6 @@ def cut_while_stalled(cluster, disks, stalled, values):
         node.kill()
     for disk in disks.values():
         disk.power_on()
-    return acknowledged
 
 
 @case("chaos")
@@ -107,7 +105,7 @@ def majority_keeps_commits(cluster, rounds=3, absent_every=1):
     """All nodes lose power while a disk stalls. Two of them resume with all acknowledged records."""
     # The minimum is that of a new cluster's topics. With 1, a stalled node's fencing could leave one candidate.
     disks = found_on_disks(cluster, {"replica.lag.time.max.ms": 120_000, "min.insync.replicas": 2})
-    nodes, dice, acknowledged, doubtful, verdicts = list(disks), random.Random(1), [], set(), []
+    nodes, dice, acknowledged, verdicts = list(disks), random.Random(1), [], []
     admin.create(cluster, "events", [[1, 2, 3]])
     traffic = Traffic(cluster)
     for number in range(rounds):
@@ -118,20 +116,17 @@ def majority_keeps_commits(cluster, rounds=3, absent_every=1):
         await_open(cluster)
         stalled = nodes[number % 3]
         values = [f"{number}-{it}" for it in range(3)]
-        answered = cut_while_stalled(cluster, disks, stalled, values)
-        acknowledged += answered
-        doubtful |= set(values) - set(answered)
+        cut_while_stalled(cluster, disks, stalled, values)
+        acknowledged += values
         # Without a node that had them on its disk, the records depend on the only other one.
         absent = [dice.choice([it for it in nodes if it is not stalled])] if number % absent_every == 0 else []
         cluster.start(*(it for it in nodes if it not in absent))
         admin.write(cluster, "events", f"{number}-resumed")
         acknowledged.append(f"{number}-resumed")
-        found = [it for it in admin.read(cluster, "events") if it not in doubtful]
-        expect("the records after the cut", found, acknowledged)
+        expect("the records after the cut", admin.read(cluster, "events"), acknowledged)
         cluster.start(*absent)
-    expect("most offers beside a stalled disk are acknowledged", len(doubtful) < 3 * rounds / 2, True)
     lost = sum(disk.lost_sectors for disk in disks.values())
-    return "; ".join([*verdicts, traffic.finish(), f"{len(doubtful)} offers failed, {lost} sectors lost"])
+    return "; ".join([*verdicts, traffic.finish(), f"{lost} sectors lost"])
 
 
 @case("long")
