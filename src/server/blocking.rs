@@ -13,9 +13,9 @@ use rustix::fs::{FallocateFlags, Mode, OFlags};
 
 use super::claim::{lock_exclusively, private_files};
 use super::file::{Closer, RuntimeFile};
+use super::file_system::FileSystem;
 use super::freeing;
 use super::ring::{RingOp, error_from};
-use super::shared_sync::is_on_xfs;
 use crate::io::{
     DirectoryEntry, DiskDone, DiskError, DiskOp, DiskResult, EntryKind, FileHandle, FileName,
     FreeSpace, OpenMode,
@@ -102,15 +102,14 @@ pub(super) struct OpenedDescriptor {
     pub(super) len: u64,
     /// The device and inode numbers.
     pub(super) identity: (u64, u64),
-    /// The device number, if the file is on XFS and written past the page cache.
-    pub(super) xfs_device: Option<u64>,
+    pub(super) file_system: FileSystem,
 }
 
 /// Opens a file whose descriptor stays open as long as it has a handle.
 fn open(path: &FileName, mode: OpenMode, create: bool, closer: &Closer) -> DiskResult {
-    let OpenedDescriptor { descriptor, len, xfs_device, .. } =
+    let OpenedDescriptor { descriptor, len, file_system, .. } =
         open_descriptor(Path::new(&**path), mode, create)?;
-    Ok(DiskDone::Opened { file: RuntimeFile::handle(descriptor, closer.clone(), xfs_device), len })
+    Ok(DiskDone::Opened { file: RuntimeFile::handle(descriptor, closer.clone(), file_system), len })
 }
 
 pub(super) fn open_descriptor(
@@ -131,10 +130,13 @@ pub(super) fn open_descriptor(
         let file = rustix::fs::open(path, flags, Mode::from_raw_mode(0o644))?;
         let status = rustix::fs::fstat(file.as_fd())?;
         let is_direct = mode == OpenMode::Direct && flags.contains(OFlags::DIRECT);
-        let xfs_device = (is_direct && is_on_xfs(&file)).then_some(status.st_dev);
+        let file_system = FileSystem::of(&file, status.st_dev, is_direct);
+        // A core sends from the file, and must not wait for the journal to store an access time.
+        // The kernel refuses this for another user's file.
+        let _ = rustix::fs::fcntl_setfl(&file, flags | OFlags::NOATIME);
         let (len, identity) =
             (u64::try_from(status.st_size).unwrap_or(0), (status.st_dev, status.st_ino));
-        Ok(OpenedDescriptor { descriptor: file, len, identity, xfs_device })
+        Ok(OpenedDescriptor { descriptor: file, len, identity, file_system })
     };
     let opened = match opened(flags) {
         Err(rustix::io::Errno::INVAL) if flags.contains(OFlags::DIRECT) => {

@@ -19,6 +19,7 @@ use super::disks::{DiskBudgets, find_rates};
 use super::driver::{DriverChoice, Drivers};
 use super::figures::{BrokerPulse, CountsFile};
 use super::file::{Closer, RuntimeFile};
+use super::file_system::FileSystem;
 use super::idle_memory::release_free_memory;
 use super::limit_totals::LimitTotals;
 use super::mesh::Mesh;
@@ -306,7 +307,7 @@ fn start_bucket(
     let open = PermitCount::default();
     let adopt = move |descriptor| {
         let permit = open.take(files_max)?;
-        Some(RuntimeFile::counted(descriptor, closer.clone(), None, Some(permit)))
+        Some(RuntimeFile::counted(descriptor, closer.clone(), FileSystem::Other, Some(permit)))
     };
     let files = CacheFiles {
         directory: config.root.to_string().into(),

@@ -9,6 +9,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use super::cached_pages::CachedPages;
 use super::clock;
 use super::descriptors::{Permit, ReopenableFile};
+use super::file_system::FileSystem;
 use super::ring::error_from;
 use crate::io::{DiskError, FileHandle, OpenFile};
 
@@ -28,8 +29,7 @@ pub(super) struct RuntimeFile {
     closer: Closer,
     cached: CachedPages,
     failure: Failure,
-    /// The device number, if the file is on XFS and written past the page cache.
-    xfs_device: Option<u64>,
+    file_system: FileSystem,
 }
 
 /// The most recent read error during a send from the file.
@@ -58,21 +58,21 @@ impl RuntimeFile {
     pub(super) fn handle(
         descriptor: OwnedFd,
         closer: Closer,
-        xfs_device: Option<u64>,
+        file_system: FileSystem,
     ) -> FileHandle {
-        Self::counted(descriptor, closer, xfs_device, None)
+        Self::counted(descriptor, closer, file_system, None)
     }
 
     /// Like [`RuntimeFile::handle`]. The permit is dropped once the descriptor is closed.
     pub(super) fn counted(
         descriptor: OwnedFd,
         closer: Closer,
-        xfs_device: Option<u64>,
+        file_system: FileSystem,
         permit: Option<Permit>,
     ) -> FileHandle {
         let (descriptor, cached, failure) =
             (Some(descriptor), CachedPages::default(), Failure::default());
-        FileHandle::new(Self { descriptor, permit, closer, cached, failure, xfs_device })
+        FileHandle::new(Self { descriptor, permit, closer, cached, failure, file_system })
     }
 
     /// Whether no other handle refers to the descriptor.
@@ -132,9 +132,9 @@ impl RuntimeFile {
         device.expect("handles come from this runtime only")
     }
 
-    pub(super) fn xfs_device(handle: &FileHandle) -> Option<u64> {
+    pub(super) fn kind_of_file_system(handle: &FileHandle) -> FileSystem {
         let file: &Self = handle.downcast().expect("the descriptor is borrowed");
-        file.xfs_device
+        file.file_system
     }
 
     /// The descriptor of a handle.

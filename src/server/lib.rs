@@ -17,6 +17,7 @@ mod driver;
 mod exposition;
 mod figures;
 mod file;
+mod file_system;
 mod freeing;
 mod idle_memory;
 mod lag;

@@ -16,6 +16,7 @@ use slab::Slab;
 
 use super::devices::{RING_REQUESTS_MAX, RingShare};
 use super::file::RuntimeFile;
+use super::file_system::FileSystem;
 use super::processors::separate_workers;
 use super::zero_copy::{Pinned, SendOutcome, ZeroCopySends};
 use crate::io::{
@@ -85,6 +86,22 @@ pub enum RingOp {
     Sync { file: FileHandle },
     /// `fallocate`, extending the file.
     Allocate { file: FileHandle, position: u64, len: u64 },
+}
+
+impl RingOp {
+    fn file(&self) -> &FileHandle {
+        let (Self::Write { file, .. }
+        | Self::Read { file, .. }
+        | Self::Sync { file }
+        | Self::Allocate { file, .. }) = self;
+        file
+    }
+
+    /// Whether the core's own thread must not even try the request.
+    fn needs_worker(&self) -> bool {
+        matches!(self, Self::Read { len: LARGE_READ_BYTES.., .. })
+            || RuntimeFile::kind_of_file_system(self.file()) == FileSystem::JournaledExt4
+    }
 }
 
 /// A submitted request. Keeps its file and memory alive until the completion.
@@ -223,11 +240,7 @@ impl<T> Ring<T> {
         if self.shares.is_empty() {
             return None;
         }
-        let (RingOp::Write { file, .. }
-        | RingOp::Read { file, .. }
-        | RingOp::Sync { file }
-        | RingOp::Allocate { file, .. }) = &self.in_flight[key].op;
-        self.shares.get_mut(RuntimeFile::device(file))
+        self.shares.get_mut(RuntimeFile::device(self.in_flight[key].op.file()))
     }
 
     /// Takes a completed request, and submits the next one that waits for its device.
@@ -268,12 +281,9 @@ impl<T> Ring<T> {
             RingOp::Read { file, position, len } => {
                 let buffer = request.buffer.as_mut().expect("made with the request");
                 let rest = u32::try_from(*len - request.done).expect("reads stay below 4 GiB");
-                let is_large = *len >= LARGE_READ_BYTES;
-                let flags = if is_large { squeue::Flags::ASYNC } else { squeue::Flags::empty() };
                 opcode::Read::new(Fd(RuntimeFile::raw(file)), buffer.spare().as_mut_ptr(), rest)
                     .offset(*position + request.done as u64)
                     .build()
-                    .flags(flags)
             }
             RingOp::Sync { file } => {
                 opcode::Fsync::new(Fd(RuntimeFile::raw(file))).flags(FsyncFlags::DATASYNC).build()
@@ -290,6 +300,8 @@ impl<T> Ring<T> {
                 opcode::Fallocate::new(Fd(RuntimeFile::raw(file)), *len).offset(*position).build()
             }
         };
+        let entry =
+            if request.op.needs_worker() { entry.flags(squeue::Flags::ASYNC) } else { entry };
         self.push(entry.user_data(KIND_DISK << KIND_SHIFT | key as u64));
     }
 

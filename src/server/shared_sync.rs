@@ -18,11 +18,6 @@ const PATIENCE: Duration = Duration::from_millis(500);
 /// The time without shared syncs after an abandoned one has ended.
 const PAUSE: Duration = Duration::from_secs(30);
 
-pub(super) fn is_on_xfs(file: impl AsFd) -> bool {
-    rustix::fs::fstatfs(file)
-        .is_ok_and(|it| i128::from(it.f_type) == i128::from(libc::XFS_SUPER_MAGIC))
-}
-
 /// Makes all completed writes on the file system of `file` durable. Returns `None` if a sandbox
 /// forbids the call.
 pub(super) fn sync_file_system(file: impl AsFd) -> Option<Result<(), Errno>> {

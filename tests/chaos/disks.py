@@ -19,8 +19,6 @@ from sandbox import shell
 class Disk:
     """Holds the data of a node."""
 
-    MOUNT_OPTIONS = "noinit_itable"
-
     def __init__(self, cluster, node, image=None):
         self.cluster, self.folder, self.image = cluster, node.folder / "disk", image or node.folder / "image"
         # The state of the disk is read from /metrics, also in a secured cluster.
@@ -39,7 +37,7 @@ class Disk:
         # Direct I/O, so that flushes reach the image. The detached device lasts as long as the mount.
         device = shell("losetup", "--find", "--show", "--direct-io=on", self.image).strip()
         try:
-            shell("mount", "-t", "ext4", "-o", self.MOUNT_OPTIONS, device, self.folder)
+            shell("mount", "-t", "ext4", "-o", "noinit_itable", device, self.folder)
         finally:
             shell("losetup", "--detach", device)
 

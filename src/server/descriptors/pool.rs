@@ -131,7 +131,7 @@ impl FilePool {
 
     fn handle(&self, opened: OpenedDescriptor, permit: Permit) -> FileHandle {
         let closer = self.closer.clone();
-        RuntimeFile::counted(opened.descriptor, closer, opened.xfs_device, Some(permit))
+        RuntimeFile::counted(opened.descriptor, closer, opened.file_system, Some(permit))
     }
 
     /// Borrows a file's descriptor, and reopens the file if it is closed.

@@ -57,7 +57,7 @@ impl Bench {
     fn break_syncs(file: &FileHandle) {
         let socket = OwnedFd::from(std::os::unix::net::UnixStream::pair().unwrap().0);
         let ReopenableFile(file) = file.downcast().unwrap();
-        file.state().open = Some(RuntimeFile::handle(socket, Closer::new().0, None));
+        file.state().open = Some(RuntimeFile::handle(socket, Closer::new().0, Default::default()));
     }
 }
 

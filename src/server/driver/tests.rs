@@ -49,7 +49,8 @@ fn expect_silence(driver: &mut Driver<usize>) {
 #[test]
 fn disk_requests_have_the_same_results() {
     for driver in &mut drivers().collect::<Vec<_>>() {
-        let handle = |descriptor| RuntimeFile::handle(descriptor, Closer::new().0, None);
+        let handle =
+            |descriptor| RuntimeFile::handle(descriptor, Closer::new().0, Default::default());
         let file = handle(memfd_create("log", MemfdFlags::CLOEXEC).unwrap());
         // More writes than a pool has threads, or a submission queue has entries.
         let mut expected: Vec<u8> = (0..1000).map(|it| (it % 251) as u8).collect();

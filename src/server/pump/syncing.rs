@@ -12,7 +12,7 @@ use crate::types::Now;
 
 impl Pump {
     pub(super) fn sync(&mut self, now: Now, name: Name, file: FileHandle) {
-        let device = RuntimeFile::xfs_device(&file);
+        let device = RuntimeFile::kind_of_file_system(&file).xfs_device();
         if let Some(errno) = device.and_then(|it| self.syncs.failure(it)) {
             return self.answer_sync(now, name, Err(errno));
         }
