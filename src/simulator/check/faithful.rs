@@ -112,14 +112,16 @@ impl LogComparison<'_> {
 
     fn check_missing(&self, offsets: Range<Offset>, kept: &[SeenRecord]) -> Result<(), String> {
         let batches = self.original.since(offsets.start).iter();
+        let is_kept = |record: &SeenRecord| {
+            let found = kept.binary_search_by_key(&record.offset, |it| it.offset);
+            found.is_ok_and(|at| kept[at] == *record)
+        };
         for batch in batches.take_while(|it| it.header.base_offset < offsets.end) {
             if batch.role == BatchRole::Reset && batch.end() < offsets.end {
                 return Err(format!("lacks the reset at {}", batch.header.base_offset));
             }
-            let mut missing = batch
-                .records
-                .iter()
-                .filter(|it| offsets.contains(&it.offset) && !kept.contains(it));
+            let mut missing =
+                batch.records.iter().filter(|it| offsets.contains(&it.offset) && !is_kept(it));
             if let Some(record) = missing.find(|it| !self.may_lack(batch, it)) {
                 return Err(format!("lacks {record:?}, of the role {:?}", batch.role));
             }
@@ -143,7 +145,8 @@ impl LogComparison<'_> {
         };
         let has_key =
             |other: &&SeenRecord| other.identity.is_some_and(|it| it.key() == identity.key());
-        let is_replaced = self.original.records_since(record.offset).filter(has_key).count() > 1;
+        let is_replaced =
+            self.original.records_since(record.offset).filter(has_key).nth(1).is_some();
         // A tombstone may go once it has nothing to delete.
         let visible = self.copy.since(self.start).iter().filter(|it| !self.is_aborted(it));
         let earlier = visible.flat_map(|it| &it.records).take_while(|it| it.offset < record.offset);
