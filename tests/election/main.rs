@@ -96,7 +96,7 @@ fn each_guard_is_needed() {
         (JoinsFromDisk, alone),
         (JoinNamesBrokerEpoch, Model { endings: &[LostDisk], ..DEFAULT }),
         (CrashEndsCandidacy, plain),
-        (AnyStopEndsCandidacy, Model { endings: &[Unfinished], ..plain }),
+        (UnfinishedStopIsCrash, Model { endings: &[Unfinished], ..plain }),
         (ElectionAwaitsMajority, plain),
         (ElectionBeginsWithLastInSync, deposed),
         (ElectionTakesContinuation, plain),

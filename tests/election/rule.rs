@@ -37,8 +37,8 @@ pub(crate) enum Guard {
     JoinNamesBrokerEpoch,
     /// After a crash, a member of an open disk quorum is neither in sync nor eligible.
     CrashEndsCandidacy,
-    /// The same holds after a stop, which may not have finished its writes.
-    AnyStopEndsCandidacy,
+    /// The same holds after a stop that has not finished its writes.
+    UnfinishedStopIsCrash,
     /// An election by logs waits for the reports of a majority, or of an eligible replica.
     ElectionAwaitsMajority,
     /// That election begins with the member that was in sync last, and not with the latest record.
@@ -357,8 +357,8 @@ impl Model {
         let Replica { memory, disk, old_report, .. } = state.replicas[at];
         let is_closed = !state.controller.is_open;
         let (log, is_trusted) = match ending {
-            Ending::Clean => (memory, is_closed || !self.has(Guard::AnyStopEndsCandidacy)),
-            Ending::Unfinished => (disk, is_closed || !self.has(Guard::AnyStopEndsCandidacy)),
+            Ending::Clean => (memory, true),
+            Ending::Unfinished => (disk, is_closed || !self.has(Guard::UnfinishedStopIsCrash)),
             Ending::Crash => (disk, is_closed || !self.has(Guard::CrashEndsCandidacy)),
             Ending::LostDisk => (Log::default(), false),
         };

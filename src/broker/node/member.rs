@@ -141,7 +141,7 @@ impl Membership {
         if node.view.settings.tiering.is_some() {
             features.insert(MILLSTREAM_TIERING.to_owned(), (0, 1));
         }
-        if node.view.image.is_member && !node.boot.was_stopped_cleanly() {
+        if node.view.image.is_member && !node.boot.is_closed {
             features.insert(MILLSTREAM_CRASHED.to_owned(), (0, 1));
         }
         let applicant = Applicant {

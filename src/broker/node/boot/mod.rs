@@ -181,9 +181,9 @@ pub struct Boot {
     directory_id: Uuid,
     /// Set if the previous run shut down cleanly.
     clean: bool,
-    /// Set if the previous run shut down cleanly with all log directories online, so no segment
-    /// ends in a partial write.
-    is_closed: bool,
+    /// Set if the previous run shut down cleanly with all log directories online. They then have
+    /// all that it had in memory, and no segment ends in a partial write.
+    pub(super) is_closed: bool,
     missing: MissingRecords,
     /// Known only to the run that finds the operator's marks. If it ends before it has registered,
     /// the stored registration makes the controller distrust all replicas.

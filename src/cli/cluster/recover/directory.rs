@@ -11,7 +11,9 @@ use crate::cli::text::{property_in, read_properties};
 use crate::consensus::METADATA_DIRECTORY;
 use crate::io::{DiskOp, DiskResult, FileName};
 use crate::migration::BlockingFiles as _;
-use crate::store::{META_PROPERTIES, METADATA_LOG_POINTER, RESTORED_MARKER};
+use crate::store::{
+    CLEAN_MARKER, META_PROPERTIES, METADATA_LOG_POINTER, RESTORED_MARKER, clean_marker,
+};
 use crate::types::{ClusterId, NodeId, Uuid};
 
 #[derive(Debug)]
@@ -23,6 +25,8 @@ pub(super) struct StoppedNode {
     pub(super) directory_id: Uuid,
     /// Set if the operator has marked the directory as restored from a backup.
     pub(super) is_restored: bool,
+    /// Whether a clean stop has written all that the node had in memory.
+    pub(super) has_flushed: bool,
     files: Files,
     _locks: Vec<File>,
 }
@@ -66,8 +70,11 @@ impl StoppedNode {
         let text = |name| property_in(&properties, name).unwrap_or_default();
         let invalid =
             |name: &str| failure!("{} has no valid {name}: restore it from a copy", file.display());
+        let id = stored_node(&root).ok_or_else(|| invalid("node.id"))?;
+        let marker = std::fs::read(path.join(CLEAN_MARKER)).ok();
         Ok(Self {
-            id: stored_node(&root).ok_or_else(|| invalid("node.id"))?,
+            id,
+            has_flushed: marker == Some(clean_marker(id, false)),
             cluster_id: ClusterId::parse(text("cluster.id"))
                 .ok_or_else(|| invalid("cluster.id"))?,
             directory_id: match &home {

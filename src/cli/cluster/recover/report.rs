@@ -58,7 +58,8 @@ impl RecoveryReport<'_> {
         let states = topics.into_iter().flat_map(|topic| topic.states().map(move |it| (topic, it)));
         let rows = states.filter_map(|(topic, (id, state))| {
             let complete = state.complete_replicas();
-            let is_complete = complete.contains(&self.node.id) && !state.has_open_disk_quorum();
+            let is_complete = complete.contains(&self.node.id)
+                && (self.node.has_flushed || !state.has_open_disk_quorum());
             (self.node.is_restored || !is_complete).then(|| {
                 Json::object([
                     ("topic", Json::text(&topic.name)),
@@ -146,8 +147,9 @@ impl RecoveryReport<'_> {
             );
         };
         text += &format!(
-            "- Records of {count} of {all}, whose in-sync replicas were all on other nodes. Each is \
-             offline until one of those returns with its data, or until `millstream cluster \
+            "- Records of {count} of {all}, for which node {id} was not in sync, or may have \
+             crashed before it wrote what other disks had committed. Each is offline until other \
+             in-sync replicas return with their data, or until `millstream cluster \
              elect-leaders TOPIC --unclean` lets another replica lead.\n\n{table}"
         );
         if count > SHOWN_MAX {

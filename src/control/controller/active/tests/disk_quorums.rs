@@ -64,6 +64,14 @@ fn any_two_of_three_disks_resume_after_a_power_cut_and_one_never_does() {
 }
 
 #[test]
+fn a_replica_that_stopped_cleanly_stays_eligible_and_leads_alone() {
+    let (mut bench, id) = ControlBench::after_power_cut(3, 2);
+    bench.restart(1, false, |_| ());
+    bench.report(id, 1, committed(100));
+    assert_eq!((bench.lead(id).0, bench.state(id).is_recovering), (1, false));
+}
+
+#[test]
 fn five_members_need_three_logs() {
     let (mut bench, id) = ControlBench::after_power_cut(5, 2);
     for (broker, end, leader) in [(1, 90, -1), (2, 80, -1), (5, 100, 5)] {
