@@ -42,7 +42,7 @@ impl Settlement {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum MissingRecords {
     None,
-    /// Those in log directories that are offline.
+    /// Those in log directories that are offline, or were replaced.
     Offline,
     Unknown,
 }

@@ -72,7 +72,8 @@ impl Boot {
         records.extend(self.cuts_of(&image, &records));
         records.extend(self.amended_broker(prng, &image, &replacements, epoch));
         if !replacements.is_empty() {
-            self.missing = MissingRecords::Unknown;
+            // The other directories are whole. The controller learns the rest from `given_up`.
+            self.missing = self.missing.max(MissingRecords::Offline);
         }
         let image = self.apply_before_recovery(&image, records);
         self.amended = Some((Arc::clone(&image), sources));
