@@ -242,11 +242,13 @@ impl Partition {
             && (!header.attributes.is_transactional() || planted(Bug::TransactionFromMemory))
     }
 
-    /// Whether a disk quorum has committed records that this replica's disk still lacks. No client
-    /// waits for those.
+    /// Whether a disk quorum has committed records that this replica's disk still lacks, and no
+    /// producer with `acks=1` waits for that disk.
     #[inline]
     pub fn is_outrun(&self) -> bool {
-        self.replica.quorum_end().is_some_and(|end| end > self.durable_end.offset)
+        let durable = self.durable_end.offset;
+        self.replica.quorum_end().is_some_and(|end| end > durable)
+            && self.replica.acks_one_end <= durable
     }
 
     /// Assigns a validated batch its offsets, leader epoch and place in the log.
