@@ -280,9 +280,10 @@ fn plan_metadata_log(
     let plan = || {
         let has_all = is_clean && had_joined;
         match disk_quorums::endangered_topic(&log, image.cluster_id, node.node, has_all)? {
-            Some(topic) => {
-                Err(format!("only a majority of its disks is known to have all of {topic}"))
-            }
+            Some(topic) => Err(format!(
+                "only a majority of its disks is known to have all of {topic}, unless \
+                     ack.durability is disk"
+            )),
             None => lowered::plan_snapshot(&log, &node.metadata_log(), image.cluster_id),
         }
     };
