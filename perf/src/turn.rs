@@ -13,13 +13,14 @@ use crate::bursts::{self, Bursts};
 use crate::disk::MemoryDisk;
 use crate::figures::{self, DISK_SHARE, Figures, PAGE_FAULTS, PRODUCED, SECONDS};
 use crate::file_system::{JournaledFileSystem, LoopMount, isolate_mounts};
+use crate::groups::committers;
 use crate::limit::{Limit, Trial};
 use crate::load::{Load, Seen};
 use crate::peer::Peer;
 use crate::settle::await_quiet_disk;
 use crate::site::Site;
 use crate::tls::Transport;
-use crate::workload::{End, Workload};
+use crate::workload::{End, Topics, Workload};
 use crate::{Result, background, counters, kafka, memory, nats};
 
 /// Timeout for created topics to become available.
@@ -222,7 +223,13 @@ fn drive(peer: &Peer, workload: &Workload, turn: &Turn) -> Result<(Figures, Mani
     let prepared = prepare(peer, workload, &site, turn)?;
     let beside = workload.beside.as_ref().map(|load| prepared.begin(load, turn)).transpose()?;
     let generate = |turn: &Turn| match turn.generator {
-        Generator::Millstream => measure(&prepared, workload, &site, turn),
+        Generator::Millstream => {
+            let measure = || measure(&prepared, workload, &site, turn);
+            let Some(groups) = workload.committers else { return measure() };
+            let topic = workload.topics.iter().flat_map(Topics::names).next();
+            let topic = topic.ok_or("a workload with `committers` needs a topic")?;
+            committers::beside((&prepared.broker.address, &topic, groups), turn, measure)
+        }
         Generator::Kafka => {
             let figures = kafka::produce(&prepared.broker, workload, turn, (&site, &prepared.cpus));
             figures.map(|figures| (figures, Manifest::new()))

@@ -45,6 +45,8 @@ pub(crate) struct Workload {
     /// A background load that runs at the same time and is not measured.
     #[serde(default)]
     pub(crate) beside: Option<String>,
+    /// The number of groups that commit offsets of the first topic meanwhile, and are measured.
+    pub(crate) committers: Option<u32>,
     /// Keeps the files of the topics named `old` out of the page cache.
     #[serde(default)]
     pub(crate) cold: bool,

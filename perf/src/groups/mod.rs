@@ -1,6 +1,7 @@
-//! Loads of many consumer group members. Each program here prints its figures as JSON.
+//! Loads of many consumer group members. Each one that is a program prints its figures as JSON.
 
 mod classic;
+pub(crate) mod committers;
 pub(crate) mod consumers;
 pub(crate) mod members;
 mod subscriber;
