@@ -10,6 +10,7 @@ mod bucket;
 mod deleted_credentials;
 mod feature;
 mod former_replicas;
+mod founding;
 mod image;
 mod journal;
 mod kafka;

@@ -1,4 +1,4 @@
-"""With `ack.durability=quorum`, no single disk delays a commit, and a majority of disks keeps it."""
+"""With `ack.durability=quorum`, the default, no single disk delays a commit, and a majority of disks keeps it."""
 
 import os
 import random
@@ -9,8 +9,10 @@ import admin
 import codes
 import faults
 import swaps
+import wire
 from broker import BINARY
 from cases import case
+from cases.followers import trim
 from cases.peer import MIXED, SETTINGS
 from clients import Failed
 from cluster import PATIENT, expect, say
@@ -18,18 +20,10 @@ from disks import VolatileDisk
 from judge import Traffic, compare_replicas
 from nodes import KafkaNode
 
-QUORUM = {"ack.durability": "quorum"}
-
-
-class LazyDisk(VolatileDisk):
-    """Without `lazytime`, a write's new timestamp may block its core until the stalled journal moves."""
-
-    MOUNT_OPTIONS = f"{VolatileDisk.MOUNT_OPTIONS},lazytime"
-
 
 def found_on_disks(cluster, settings):
-    cluster.settings |= QUORUM | settings
-    disks = {node: LazyDisk(cluster, node) for node in map(cluster.add, (1, 2, 3))}
+    cluster.settings |= settings
+    disks = {node: VolatileDisk(cluster, node) for node in map(cluster.add, (1, 2, 3))}
     cluster.start(*disks)
     return disks
 
@@ -70,6 +64,10 @@ def any_disk_may_stall(cluster):
             codes_seen.append(admin.commit(cluster, "readers", "events", node.id))
             expect(f"the answers while the disk of {node} stalls", codes_seen, [0] * 4)
             expect("the high watermark", admin.fetch(leader, "events").high_watermark, 3 * node.id)
+    with disks[leader].stalled():
+        expect("the answer", admin.offer(leader, "events", "deleted").error_code, 0)
+        expect("DeleteRecords beyond the leader's disk", wire.errors(trim(leader, "events", 10, 500))[0][0], codes.REQUEST_TIMED_OUT)
+    wire.checked(trim(leader, "events", 10))
     for pair in ((leader, second), (second, third)):
         with disks[pair[0]].stalled(), disks[pair[1]].stalled():
             code = admin.offer(leader, "events", "waits", timeout_ms=500).error_code
@@ -162,7 +160,7 @@ def upgrade_to_disk_quorums(cluster):
 def disk_quorums_and_kafka(cluster):
     """A partition with a Kafka replica waits for all disks, and an export after a crash is refused until a start."""
     cluster.has_internal_listener = True
-    nodes = cluster.found(SETTINGS | QUORUM)
+    nodes = cluster.found(SETTINGS)
     admin.create(cluster, "events")
     await_open(cluster, 3)
     kafka = cluster.add(4, "broker", kind=KafkaNode)

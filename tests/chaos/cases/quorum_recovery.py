@@ -2,16 +2,20 @@
 
 import json
 import shutil
+import tarfile
+from pathlib import Path
 
 import admin
 from broker import BINARY
 from cases import case
+from cases.disk_quorums import await_open
 from clients import Failed
 from cluster import expect
 from judge import compare_replicas
 from protection import MUTUAL_TLS
 from sandbox import shell
 
+RELEASED = Path(__file__).resolve().parents[2] / "released"
 RECORDS = [str(number) for number in range(100)]
 
 
@@ -33,6 +37,50 @@ def expect_exit(cluster, node, text):
     expect(f"the exit of {node}", (node.process.returncode, bool(node.says(text))), (1, True))
     node.kill()
     node.may_end = False
+
+
+@case("chaos")
+def sole_survivor(cluster):
+    """Two nodes of three are lost for good. The third stops cleanly, and leads again without an unclean election."""
+    *lost, survivor = cluster.found()
+    admin.create(cluster, "kept", [[1, 2, 3]])
+    admin.write(cluster, "kept", *RECORDS)
+    await_open(cluster)
+    for node in lost:
+        node.freeze()
+    for node in lost:
+        node.kill()
+        node.is_apart = False
+        shutil.rmtree(node.data)
+    survivor.stop()
+    expect("the partitions at risk", json.loads(recover(survivor.data, "--execute", "--json"))["partitions_at_risk"], [])
+    cluster.start(survivor, *lost)
+    expect("the records", admin.read(cluster, "kept"), RECORDS)
+    return compare_replicas(cluster)
+
+
+@case("chaos")
+def released_clusters(cluster):
+    """The nodes of a release were killed with open disk quorums. Two of them resume with all records."""
+    nodes = [cluster.add(number) for number in (1, 2, 3)]
+    voters = ",".join(f"{node.id}@{node.controller_address}" for node in nodes)
+    archives = sorted(RELEASED.glob("format-*/cluster.tar.zst"))
+    expect("some samples", bool(archives), True)
+    for archive in archives:
+        for node in nodes:
+            node.settings |= {"controller.quorum.bootstrap.servers": None, "controller.quorum.voters": voters}
+            shutil.rmtree(node.data, ignore_errors=True)
+            with tarfile.open(archive) as packed:
+                packed.extractall(node.folder, filter="data")
+            (node.folder / str(node.id)).rename(node.data)
+        plan = json.loads(recover(nodes[0].data, "--json"))
+        expect("the open disk quorums", [it["topic"] for it in plan["partitions_at_risk"]], ["events"])
+        cluster.start(*nodes[1:])
+        expect("the records", admin.read(cluster, "events"), [str(number) for number in range(1000)])
+        cluster.start(nodes[0])
+        await_open(cluster)
+        cluster.stop()
+    return f"{len(archives)} format versions"
 
 
 @case("chaos", MUTUAL_TLS)
@@ -63,7 +111,8 @@ def lost_majority(cluster):
     plan = json.loads(recover("--config", survivor.properties(), "--json"))
     at_risk = {it["topic"] for it in plan["partitions_at_risk"]}
     expect("the plan", (plan["outcome"], plan["voters"]), ("planned", [1, 2, 3]))
-    expect("the topics at risk", at_risk, {"on-brokers", "on-old-voter"})
+    # The survivor has crashed, so the other two disks may have committed more of `kept`.
+    expect("the topics at risk", at_risk, {"kept", "on-brokers", "on-old-voter"})
     expect("the warning", "must stay off" in recover("--data", survivor.data, "--execute"), True)
     expect("a second run", json.loads(recover(survivor.data, "--execute", "--json"))["outcome"], "already_recovered")
 

@@ -59,7 +59,8 @@ pub(crate) fn on_controller(ctx: &mut Context<'_>, frame: &Frame<'_>, _: InOffic
     let dynamic = |name: &str| ctx.image.settings(resource_type::BROKER, name).cloned();
     let [for_all, own] =
         ["", &ctx.view.identity.node.to_string()].map(dynamic).map(Option::unwrap_or_default);
-    serve(ctx, frame, &ctx.view.settings.altered_fitting(&for_all, &own))
+    let settings = ctx.image.complete_defaults(&ctx.view.settings).altered_fitting(&for_all, &own);
+    serve(ctx, frame, &settings)
 }
 
 fn serve(ctx: &mut Context<'_>, frame: &Frame<'_>, settings: &BrokerSettings) -> Handled {

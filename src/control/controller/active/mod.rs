@@ -328,7 +328,7 @@ impl ActiveController {
         self.write(records.iter().filter_map(|record| encoder.record(record)).collect());
     }
 
-    /// Writes the cluster's initial feature levels. They come from `formatted`, the records of
+    /// Writes the cluster's defaults and initial feature levels. Those come from `formatted`, the records of
     /// Kafka's `storage format`, clamped to the supported range. Without such records, the default
     /// levels are used. Unusable records are ignored: the caller has made sure with
     /// `check_formatted_records` that no carried record is among them.
@@ -352,7 +352,7 @@ impl ActiveController {
                 *level = possible;
             }
         }
-        self.write(image.kafka_records());
+        self.write(image.with_new_defaults().kafka_records());
     }
 
     /// Stores `min.insync.replicas` as a cluster-wide setting and removes per-broker overrides.
