@@ -25,12 +25,9 @@ mod topics;
 mod transactions;
 mod undeclared;
 
-use std::sync::LazyLock;
-
 use super::definition::{Definition, Effect, Inherited};
 use super::mirror::{TopicMirror, split_mirror_setting};
 use super::nearest::nearest;
-use crate::types::Map;
 
 static BROKER_TABLES: &[&[Definition]] = &[
     own::BROKER_ROWS,
@@ -135,17 +132,13 @@ pub fn address_quotas() -> &'static [Definition] {
 
 /// Looks up a broker setting. `listener.name.<listener>.<setting>` resolves to `<setting>`.
 pub fn broker_setting(name: &str) -> Option<&'static Definition> {
-    // Each change of a dynamic setting looks all of them up again, on each core.
-    static BY_NAME: LazyLock<Map<&str, &Definition>> = LazyLock::new(|| {
-        broker_settings().chain(broker_throttles()).map(|it| (it.name, it)).collect()
-    });
-    BY_NAME.get(of_listener(name).unwrap_or(name)).copied().or_else(|| of_mirror(name))
+    let plain = of_listener(name).unwrap_or(name);
+    let mut all = broker_settings().chain(broker_throttles());
+    all.find(|definition| definition.name == plain).or_else(|| of_mirror(name))
 }
 
 pub fn topic_setting(name: &str) -> Option<&'static Definition> {
-    static BY_NAME: LazyLock<Map<&str, &Definition>> =
-        LazyLock::new(|| topic_settings().map(|it| (it.name, it)).collect());
-    BY_NAME.get(name).copied().or_else(|| of_mirrored_topic(name))
+    topic_settings().find(|definition| definition.name == name).or_else(|| of_mirrored_topic(name))
 }
 
 pub fn group_setting(name: &str) -> Option<&'static Definition> {
