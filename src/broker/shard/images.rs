@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::replica_host::check_followers;
 use super::{Message, Shard, directories, moves};
 use crate::config::TopicMirror;
-use crate::metadata::{Image, Topic, resource_type};
+use crate::metadata::{Image, Topic, complete_defaults, resource_type};
 use crate::node::directory_name;
 use crate::partition::Partition;
 use crate::protocol::ApiKey;
@@ -103,7 +103,7 @@ impl Shard {
             image.settings(resource_type::BROKER, resource).cloned().unwrap_or_default()
         };
         let (for_all, for_this) = (of(image, ""), of(image, &node));
-        let (known, before) = (&self.view.image, image.complete_defaults(&self.view.settings));
+        let (known, before) = (&self.view.image, complete_defaults(image, &self.view.settings));
         let is_same = for_all == of(known, "") && for_this == of(known, &node);
         if is_same && matches!(before, Cow::Borrowed(_)) {
             return false;

@@ -12,20 +12,20 @@ use crate::config::BrokerSettings;
 /// Stored if `ack.durability` is `quorum` by default.
 const DISK_QUORUMS: &str = "millstream.founded.with.disk.quorums";
 
-impl Image {
-    /// Gives the first image of a new cluster this release's defaults.
-    #[must_use]
-    pub fn with_new_defaults(mut self) -> Self {
-        let set = self.set(resource_type::BUCKET, "", DISK_QUORUMS, Some("true"));
-        set.expect("only a topic has to exist for its settings");
-        self
-    }
+/// Gives the first image of a new cluster this release's defaults.
+pub fn with_new_defaults(mut image: Image) -> Image {
+    let set = image.set(resource_type::BUCKET, "", DISK_QUORUMS, Some("true"));
+    set.expect("only a topic has to exist for its settings");
+    image
+}
 
-    /// A node's settings with the cluster's defaults. Borrowed if they have those already.
-    pub fn complete_defaults<'a>(&self, settings: &'a BrokerSettings) -> Cow<'a, BrokerSettings> {
-        match self.bucket_setting(DISK_QUORUMS) {
-            Some(_) => settings.with_disk_quorums_by_default(),
-            None => Cow::Borrowed(settings),
-        }
+/// A node's settings with the cluster's defaults. Borrowed if they have those already.
+pub fn complete_defaults<'a>(
+    image: &Image,
+    settings: &'a BrokerSettings,
+) -> Cow<'a, BrokerSettings> {
+    match image.bucket_setting(DISK_QUORUMS) {
+        Some(_) => settings.with_disk_quorums_by_default(),
+        None => Cow::Borrowed(settings),
     }
 }

@@ -43,7 +43,7 @@ use crate::config::{BrokerSettings, ClusterSettings};
 use crate::metadata::{
     ELIGIBLE_LEADERS_VERSION, IN_SYNC_MIN_SETTING, Image, Loader, METADATA_VERSION,
     MILLSTREAM_LOG_REPORTS, MILLSTREAM_REPLICATION, MetadataRecord, RecordEncoder,
-    consequence_of_level, resource_type,
+    consequence_of_level, resource_type, with_new_defaults,
 };
 use crate::planted::{Bug, planted};
 use crate::prng::Prng;
@@ -352,7 +352,7 @@ impl ActiveController {
                 *level = possible;
             }
         }
-        self.write(image.with_new_defaults().kafka_records());
+        self.write(with_new_defaults(image).kafka_records());
     }
 
     /// Stores `min.insync.replicas` as a cluster-wide setting and removes per-broker overrides.
