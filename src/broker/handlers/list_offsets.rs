@@ -80,17 +80,20 @@ pub(crate) fn handle(ctx: &mut Context<'_>, frame: &Frame<'_>) -> Handled {
     let who = frame.requester;
     let is_broker = (call.api.is_replica || !ctx.view.settings.mirrors.is_empty())
         && ctx.holds_on_cluster(who, AclOperation::ClusterAction);
-    let mut seen = BTreeSet::new();
+    let (mut seen, mut ids) = (BTreeSet::new(), request.millstream_topic_ids.iter());
     for topic in request.topics {
         call.begin_topic(topic.name);
         let denial = match is_broker {
             true => None,
             false => ctx.denial(who, AclOperation::Describe, AclResource::Topic, topic.name),
         };
+        let is_other = |id| ctx.image.topic_named(topic.name).is_some_and(|it| it.id != id);
+        let other = ids.next().is_some_and(is_other).then_some(ErrorCode::UnknownTopicOrPartition);
         for wanted in topic.partitions {
             let (partition, timestamp) = (wanted.partition_index, wanted.timestamp);
             let twice = !seen.insert((topic.name, partition));
-            let refusal = denial.or(misplaced).or(twice.then_some(ErrorCode::InvalidRequest));
+            let refusal =
+                denial.or(misplaced).or(other).or(twice.then_some(ErrorCode::InvalidRequest));
             let mut item = OffsetItem { partition, timestamp, result: None, last_stable: None };
             item.result = refusal
                 .map(Err)

@@ -117,6 +117,7 @@ fn list_offsets(
         isolation_level: (bound == LogBound::LastStable).into(),
         topics: Array::new(&topics),
         timeout_ms: 30_000,
+        ..Default::default()
     };
     let answer = ask(cluster, leader, i16::MAX, &request)?;
     for topic in answer.decode::<ListOffsetsResponse<'_>>()?.topics {

@@ -132,8 +132,13 @@ impl Capture {
             partitions: Array::new(partitions),
         }));
         let topics = Array::new(&topics);
-        let request =
-            ListOffsetsRequest { replica_id: -1, isolation_level: 0, topics, timeout_ms: 30_000 };
+        let request = ListOffsetsRequest {
+            replica_id: -1,
+            isolation_level: 0,
+            topics,
+            timeout_ms: 30_000,
+            ..Default::default()
+        };
         let (answer, mut outcome) = (self.cluster.ask_node(leader, &request)?, Ok(()));
         for topic in answer.decode::<ListOffsetsResponse<'_>>()?.topics {
             let Some(of) = self.named(topic.name) else { continue };

@@ -97,6 +97,7 @@ fn ask(
         isolation_level: cluster.reads_committed().into(),
         topics: Array::new(&topics),
         timeout_ms: 30_000,
+        ..Default::default()
     };
     let answer = cluster.node(leader)?.call(&request)?;
     let response: ListOffsetsResponse<'_> = answer.decode()?;

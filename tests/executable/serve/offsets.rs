@@ -86,6 +86,25 @@ fn list(
     }
 }
 
+#[test]
+fn a_broker_that_asks_about_a_later_topic_of_the_same_name_gets_no_offset() {
+    let node = millstream_testing::node::Node::start();
+    node.run(&["topics", "create", TOPIC]);
+    let partitions = [ListOffsetsPartition { timestamp: -1, ..Default::default() }];
+    let topics = [ListOffsetsTopic { name: TOPIC, partitions: Array::new(&partitions) }];
+    let ids = [millstream::types::Uuid::from_halves(7, 7)];
+    let request = ListOffsetsRequest {
+        replica_id: -1,
+        topics: Array::new(&topics),
+        millstream_topic_ids: Array::new(&ids),
+        ..Default::default()
+    };
+    let frame = ask(node.address, 8, &request);
+    let response: ListOffsetsResponse<'_> = decode(&frame, 8);
+    let found = response.topics.iter().next().unwrap().partitions.iter().next().unwrap();
+    assert_eq!((found.error_code, list(node.address, -1, 0, -1)), (3, Ok((0, 0))));
+}
+
 /// The offsets in the batch that contains `fetch_offset`, fetched with a limit of one byte; empty
 /// at the log end.
 fn read(address: SocketAddr, fetch_offset: i64) -> Vec<i64> {

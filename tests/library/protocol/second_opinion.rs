@@ -44,7 +44,8 @@ fn words(value: &impl Debug) -> Vec<String> {
         word == "unknown_tagged_fields"
             || ["millstream_usage", "millstream_bucket", "millstream_mirror", "millstream_refusals"]
                 .contains(&word.as_str())
-            || ["millstream_logs", "millstream_given_up"].contains(&word.as_str())
+            || ["millstream_logs", "millstream_given_up", "millstream_topic_ids"]
+                .contains(&word.as_str())
     };
     while let Some(at) = words.iter().position(is_unshared) {
         words.drain(at..at + 3);

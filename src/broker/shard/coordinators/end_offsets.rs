@@ -1,4 +1,4 @@
-//! Finds the high watermark of any partition of the cluster, for the lag of share groups.
+//! Finds the high watermark of any partition of the cluster, for share groups and mirrors.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::types::{LeaderEpoch, Now, TopicPartition};
 #[derive(Debug)]
 pub(in crate::shard) struct EndOffsetItem {
     pub(super) topic: Arc<str>,
-    pub(super) partition: i32,
+    pub(super) id: TopicPartition,
     pub(super) reply: Reply,
 }
 
@@ -23,8 +23,8 @@ impl CoordinatorHost<'_> {
         let result = match (self.view.image.topic(id.topic), self.remote_leader(id)) {
             (None, _) => Err(ErrorCode::UnknownTopicOrPartition),
             (Some(topic), Some(leader)) => {
-                let (topic, partition) = (Arc::clone(&topic.name), id.partition.get());
-                let item = RemoteItem::EndOffset(EndOffsetItem { topic, partition, reply });
+                let topic = Arc::clone(&topic.name);
+                let item = RemoteItem::EndOffset(EndOffsetItem { topic, id, reply });
                 return self.coordinators.remote.push(leader, item);
             }
             (Some(_), None) => {

@@ -96,9 +96,9 @@ impl RemoteItem {
     }
 
     /// The topic and the partition whose end offset is wanted.
-    fn end_offset_of(&self) -> Option<(&str, i32)> {
+    fn end_offset_of(&self) -> Option<(&str, TopicPartition)> {
         let Self::EndOffset(item) = self else { return None };
-        Some((&item.topic, item.partition))
+        Some((&item.topic, item.id))
     }
 }
 
@@ -168,7 +168,10 @@ impl CallPurpose {
         }
         if self == Self::EndOffsets {
             let results = calls::end_offsets::results(response);
-            let answers = items.iter().map(|item| results.get(&item.end_offset_of()?).copied());
+            let answers = items.iter().map(|item| {
+                let (name, id) = item.end_offset_of()?;
+                results.get(&(name, id.partition.get())).copied()
+            });
             return answers.map(|answer| answer.map(RemoteAnswer::EndOffset)).collect();
         }
         let codes = match self {
