@@ -163,7 +163,9 @@ fn a_renewed_certificate_is_taken_and_a_bad_one_is_not() {
 #[test]
 fn an_idle_connection_takes_at_most_16_kib() {
     const CONNECTIONS: usize = 800;
-    let secured = Secured::start("1", &[]);
+    // Otherwise the broker measures its disk meanwhile, with megabytes of buffers.
+    let rates = ["disk.bytes.per.second=200000000", "disk.operations.per.second=20000"];
+    let secured = Secured::start("1", &rates);
     let client = client_of(&secured, &secured.authority, "TLSv1.3");
     // A whole record, which makes rustls grow its buffer.
     let software = "a".repeat(16_000);
