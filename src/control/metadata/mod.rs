@@ -10,7 +10,6 @@ mod bucket;
 mod deleted_credentials;
 mod feature;
 mod former_replicas;
-mod founding;
 mod image;
 mod journal;
 mod kafka;
@@ -41,7 +40,6 @@ pub use self::feature::{
     consequence_of_level, known_features, supported_features,
 };
 pub use self::feature::{MILLSTREAM_CRASHED, MILLSTREAM_LOG_REPORTS};
-pub use self::founding::{complete_defaults, with_new_defaults};
 pub use self::image::{ApplyError, Image, Topic};
 pub use self::journal::{JournalEntry, SnapshotFault};
 pub use self::kafka::{

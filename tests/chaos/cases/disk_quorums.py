@@ -1,4 +1,4 @@
-"""With `ack.durability=quorum`, the default, no single disk delays a commit, and a majority of disks keeps it."""
+"""With `ack.durability=quorum`, no single disk delays a commit, and a majority of disks keeps it."""
 
 import os
 import random
@@ -20,9 +20,11 @@ from disks import VolatileDisk
 from judge import Traffic, compare_replicas
 from nodes import KafkaNode
 
+QUORUM = {"ack.durability": "quorum"}
+
 
 def found_on_disks(cluster, settings):
-    cluster.settings |= settings
+    cluster.settings |= QUORUM | settings
     disks = {node: VolatileDisk(cluster, node) for node in map(cluster.add, (1, 2, 3))}
     cluster.start(*disks)
     return disks
@@ -160,7 +162,7 @@ def upgrade_to_disk_quorums(cluster):
 def disk_quorums_and_kafka(cluster):
     """A partition with a Kafka replica waits for all disks, and an export after a crash is refused until a start."""
     cluster.has_internal_listener = True
-    nodes = cluster.found(SETTINGS)
+    nodes = cluster.found(SETTINGS | QUORUM)
     admin.create(cluster, "events")
     await_open(cluster, 3)
     kafka = cluster.add(4, "broker", kind=KafkaNode)
