@@ -3,7 +3,10 @@
 import os
 import random
 import re
+import shutil
+import time
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 
 import admin
 import codes
@@ -19,6 +22,7 @@ from cluster import PATIENT, expect, say
 from disks import VolatileDisk
 from judge import Traffic, compare_replicas
 from nodes import KafkaNode
+from sandbox import shell
 
 QUORUM = {"ack.durability": "quorum"}
 
@@ -46,6 +50,15 @@ def await_open(cluster, count=None):
     cluster.wait("the disk quorums", lambda: counted() == (len(cluster.partitions()) if count is None else count))
 
 
+def kill_together(nodes):
+    """No node sees another one end, so their disk quorums stay open."""
+    for node in nodes:
+        node.freeze()
+    for node in nodes:
+        node.kill()
+        node.is_apart = False
+
+
 def switch(cluster, value):
     cluster.run("configs", "set", "--all-brokers", f"ack.durability={value}")
     await_open(cluster, None if value == "quorum" else 0)
@@ -70,6 +83,14 @@ def any_disk_may_stall(cluster):
         expect("the answer", admin.offer(leader, "events", "deleted").error_code, 0)
         expect("DeleteRecords beyond the leader's disk", wire.errors(trim(leader, "events", 10, 500))[0][0], codes.REQUEST_TIMED_OUT)
     wire.checked(trim(leader, "events", 10))
+    for node, disk in disks.items():
+        admin.write(cluster, "events", "a new timestamp")
+        # The kernel cannot change a file's timestamp while the journal is writing the one before.
+        with ThreadPoolExecutor() as pool, disk.stalled():
+            pool.submit(shell, "sync", "--file-system", disk.folder)
+            time.sleep(0.2)
+            code = admin.offer(leader, "events", "beside the journal").error_code
+            expect(f"the answer while the journal of {node} stalls", code, 0)
     for pair in ((leader, second), (second, third)):
         with disks[pair[0]].stalled(), disks[pair[1]].stalled():
             code = admin.offer(leader, "events", "waits", timeout_ms=500).error_code
@@ -129,6 +150,28 @@ def majority_keeps_commits(cluster, rounds=3, absent_every=1):
     return "; ".join([*verdicts, traffic.finish(), f"{lost} sectors lost"])
 
 
+@case("chaos")
+def replaced_disks_spare_the_others(cluster):
+    """All nodes are killed, and two get a new second disk. A partition on their first disks resumes."""
+    cluster.settings |= QUORUM
+    nodes = [cluster.add(number) for number in (1, 2, 3)]
+    for node in nodes:
+        node.settings["log.dirs"] = f"{node.data},{node.folder / 'second'}"
+    cluster.start(*nodes)
+    admin.create(cluster, "events", [[1, 2, 3]])
+    admin.write(cluster, "events", "kept")
+    await_open(cluster)
+    expect("the replicas' directories", [it.replica("events", 0).parent for it in nodes], [it.data for it in nodes])
+    kill_together(nodes)
+    for node in nodes[1:]:
+        shutil.rmtree(node.folder / "second")
+        (node.folder / "second").mkdir()
+        (node.folder / "second/replaced").touch()
+    cluster.start(*nodes)
+    expect("the records", admin.read(cluster, "events"), ["kept"])
+    return compare_replicas(cluster)
+
+
 @case("long")
 def majority_keeps_many_commits(cluster):
     """Two hundred such power cuts. After every fourth, one node stays away at first."""
@@ -179,11 +222,7 @@ def disk_quorums_and_kafka(cluster):
     cluster.stop()
     cluster.start(*nodes)
     await_open(cluster, 3)
-    for node in nodes:
-        node.freeze()
-    for node in nodes:
-        node.kill()
-        node.is_apart = False
+    kill_together(nodes)
     try:
         swaps.migrate(nodes[0], "export")
     except Failed as refusal:

@@ -8,7 +8,7 @@ from pathlib import Path
 import admin
 from broker import BINARY
 from cases import case
-from cases.disk_quorums import QUORUM, await_open
+from cases.disk_quorums import QUORUM, await_open, kill_together
 from clients import Failed
 from cluster import expect
 from judge import compare_replicas
@@ -46,11 +46,8 @@ def sole_survivor(cluster):
     admin.create(cluster, "kept", [[1, 2, 3]])
     admin.write(cluster, "kept", *RECORDS)
     await_open(cluster)
+    kill_together(lost)
     for node in lost:
-        node.freeze()
-    for node in lost:
-        node.kill()
-        node.is_apart = False
         shutil.rmtree(node.data)
     survivor.stop()
     expect("the partitions at risk", json.loads(recover(survivor.data, "--execute", "--json"))["partitions_at_risk"], [])

@@ -217,11 +217,14 @@ fn default_batches(mut world: World) -> (u64, u64) {
 /// The disk completes nothing. If others commit in its place, no round may fill the log meanwhile.
 #[test]
 fn a_leader_s_hung_disk_takes_requests_while_others_commit_them() {
-    let accepted = |quorum_end: i64| {
+    let accepted = |quorum_end: i64, acks_one_end: i64| {
         let mut world = with_real_sizes(Durability::Disk, DiskShortage::Nothing);
         let terms =
             LeaderTerms { quorum_end: Some(Offset::new(quorum_end)), ..LeaderTerms::default() };
         (0..16).for_each(|slot| world.store.lead(slot, terms, Offset::new(i64::MAX)));
+        for slot in 0..16 {
+            world.store.partition_mut(slot).replica.acks_one_end = Offset::new(acks_one_end);
+        }
         let accepts = |number: &u32| {
             let has_room = world.store.has_room(15_600);
             world.append_of(100 + i64::from(*number), number % 16, 0, &[7; 15_600]);
@@ -231,8 +234,9 @@ fn a_leader_s_hung_disk_takes_requests_while_others_commit_them() {
         };
         (0..1000).take_while(accepts).count()
     };
-    assert_eq!(accepted(i64::MAX), 1000);
-    assert!(accepted(0) < 1000);
+    assert_eq!(accepted(i64::MAX, 0), 1000);
+    assert!(accepted(0, 0) < 1000);
+    assert!(accepted(i64::MAX, 1) < 1000, "a producer with acks=1 waits for this very disk");
 }
 
 fn limit_operations(world: &mut World, operations: u64) {
