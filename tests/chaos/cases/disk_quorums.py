@@ -81,7 +81,8 @@ def any_disk_may_stall(cluster):
             expect("the high watermark", admin.fetch(leader, "events").high_watermark, 3 * node.id)
     with disks[leader].stalled():
         expect("the answer", admin.offer(leader, "events", "deleted").error_code, 0)
-        expect("DeleteRecords beyond the leader's disk", wire.errors(trim(leader, "events", 10, 500))[0][0], codes.REQUEST_TIMED_OUT)
+        code = wire.errors(trim(leader, "events", 10, 500))[0][0]
+        expect("DeleteRecords beyond the leader's disk", code, codes.REQUEST_TIMED_OUT)
     wire.checked(trim(leader, "events", 10))
     for node, disk in disks.items():
         admin.write(cluster, "events", "a new timestamp")

@@ -50,7 +50,8 @@ def sole_survivor(cluster):
     for node in lost:
         shutil.rmtree(node.data)
     survivor.stop()
-    expect("the partitions at risk", json.loads(recover(survivor.data, "--execute", "--json"))["partitions_at_risk"], [])
+    report = json.loads(recover(survivor.data, "--execute", "--json"))
+    expect("the partitions at risk", report["partitions_at_risk"], [])
     cluster.start(survivor, *lost)
     expect("the records", admin.read(cluster, "kept"), RECORDS)
     return compare_replicas(cluster)
