@@ -236,7 +236,7 @@ fn a_leader_s_hung_disk_takes_requests_while_others_commit_them() {
     };
     assert_eq!(accepted(i64::MAX, 0), 1000);
     assert!(accepted(0, 0) < 1000);
-    assert!(accepted(i64::MAX, 1) < 1000, "a producer with acks=1 waits for this very disk");
+    assert!(accepted(i64::MAX, i64::MAX) < 1000, "a producer with acks=1 waits for this very disk");
 }
 
 fn limit_operations(world: &mut World, operations: u64) {
