@@ -84,15 +84,8 @@ impl DiskHost<'_> {
                 self.with_judge(now, |it, facts| it.take_report(facts, report))
             }
             DiskNews::Conditions(conditions) => {
-                // A controller resigns before its node's leaders hand over. It would drop their
-                // proposals, and the partitions would refuse producers in vain.
-                let (own, controller) = (self.view.identity.node, &self.view.cluster.controller);
-                let may_resign = controller.as_ref().is_some_and(|(node, _)| *node == own)
-                    && conditions.worst_of(own).gives_way();
-                let delay = if may_resign { REVIEW_INTERVAL } else { Duration::ZERO };
                 let disks = &mut self.service.leading_mut().disks;
-                (disks.conditions, disks.review_at) = (conditions, Some(now.instant.after(delay)));
-                self.review_controller(now);
+                (disks.conditions, disks.review_at) = (conditions, Some(now.instant));
             }
         }
     }
