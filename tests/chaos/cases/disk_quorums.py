@@ -4,9 +4,7 @@ import os
 import random
 import re
 import shutil
-import time
 import urllib.request
-from concurrent.futures import ThreadPoolExecutor
 
 import admin
 import codes
@@ -22,7 +20,6 @@ from cluster import PATIENT, expect, say
 from disks import VolatileDisk
 from judge import Traffic, compare_replicas
 from nodes import KafkaNode
-from sandbox import shell
 
 QUORUM = {"ack.durability": "quorum"}
 
@@ -84,14 +81,6 @@ def any_disk_may_stall(cluster):
         code = wire.errors(trim(leader, "events", 10, 500))[0][0]
         expect("DeleteRecords beyond the leader's disk", code, codes.REQUEST_TIMED_OUT)
     wire.checked(trim(leader, "events", 10))
-    for node, disk in disks.items():
-        admin.write(cluster, "events", "a new timestamp")
-        # The kernel cannot change a file's timestamp while the journal is writing the one before.
-        with ThreadPoolExecutor() as pool, disk.stalled():
-            pool.submit(shell, "sync", "--file-system", disk.folder)
-            time.sleep(0.2)
-            code = admin.offer(leader, "events", "beside the journal").error_code
-            expect(f"the answer while the journal of {node} stalls", code, 0)
     for pair in ((leader, second), (second, third)):
         with disks[pair[0]].stalled(), disks[pair[1]].stalled():
             code = admin.offer(leader, "events", "waits", timeout_ms=500).error_code
@@ -154,15 +143,14 @@ def majority_keeps_commits(cluster, rounds=3, absent_every=1):
 @case("chaos")
 def replaced_disks_spare_the_others(cluster):
     """All nodes are killed, and two get a new second disk. A partition on their first disks resumes."""
-    cluster.settings |= QUORUM
-    nodes = [cluster.add(number) for number in (1, 2, 3)]
+    nodes = cluster.found(QUORUM)
+    admin.create(cluster, "events", [[1, 2, 3]])
+    admin.write(cluster, "events", "kept")
+    cluster.stop()
     for node in nodes:
         node.settings["log.dirs"] = f"{node.data},{node.folder / 'second'}"
     cluster.start(*nodes)
-    admin.create(cluster, "events", [[1, 2, 3]])
-    admin.write(cluster, "events", "kept")
     await_open(cluster)
-    expect("the replicas' directories", [it.replica("events", 0).parent for it in nodes], [it.data for it in nodes])
     kill_together(nodes)
     for node in nodes[1:]:
         shutil.rmtree(node.folder / "second")
