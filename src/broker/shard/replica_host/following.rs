@@ -578,7 +578,7 @@ impl FetcherHost<'_> {
             if start == end {
                 return self.cross_gap(id, slot, start);
             }
-            let position = self.log(slot).position(start);
+            let position = self.position(slot, start, self.service.store().settlement(slot));
             return self.fetcher.set_step(id, FollowerStep::Fetch(position));
         }
         if lookup == OffsetLookup::LogEnd && offset.is_some_and(|it| self.objects(id, slot, it, it))
