@@ -122,7 +122,7 @@ features! {
     Promotion "promotion" [0, 0, 0, 60],
     /// The same with `mirror reverse`.
     Reversal "reversal" [0, 0, 0, 70],
-    /// `ack.durability=quorum`, which the operator turns off and on, and disks that keep pausing.
+    /// The default `ack.durability=quorum`, which the operator turns off and on, and disks that keep pausing.
     DiskQuorum "disk-quorum" [0, 0, 60, 35],
 }
 

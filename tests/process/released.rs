@@ -6,12 +6,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use millstream::formats::VERSION;
+use millstream::metadata::resource_type::TOPIC;
 use millstream::metadata::{CarriedRecord, Image, JournalEntry, LogIndex, MetadataRecord};
 use millstream::protocol::messages::metadata_records::{
     DelegationTokenRecord, UserScramCredentialRecord,
 };
 use millstream::record::{BatchBuilder, BatchOptions, ControlKind, NewRecord, crc32c};
 use millstream::types::{Offset, Timestamp};
+use millstream_testing::requests::setting;
 use serde_json::{Value, json};
 
 use crate::Scratch;
@@ -250,6 +252,10 @@ pub fn every_released_format_is_opened(scratch: &Scratch) -> Result<String, Stri
                     && broker.metric_sum("millstream_objective_requests_total")? == 0.0
                 {
                     return Err(format!("format {version}: the counts of the objective are lost"));
+                }
+                let (durability, _) = setting(broker.address, TOPIC, "plain", "ack.durability");
+                if version < 16 && durability != "disk" {
+                    return Err(format!("format {version}, {state}: it has become {durability}"));
                 }
                 broker.stop()?;
                 starts += 1;

@@ -9,6 +9,7 @@ use super::refusals::Reason;
 use super::screening::{Screening, submit};
 use crate::acl::{AclOperation, AclResource};
 use crate::controller::{Answer, Command, CreateTopicError, METADATA_LOG, NewTopic};
+use crate::metadata::complete_defaults;
 use crate::protocol::messages::create_topics::{
     CreatableTopic, CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse,
 };
@@ -101,10 +102,11 @@ impl Pending for CreateTopics {
         self.audit.record(ctx, &results);
         let results = self.screening.merge(results, create_topic_error_code);
         let mut topics = ArrayWriter::of::<CreateTopicsResponse<'_>>(ctx.version);
+        let settings = complete_defaults(ctx.image, &ctx.view.settings);
         for (result, (name, is_shown)) in results.iter().zip(&self.names) {
             match result {
                 Ok(created) if *is_shown => {
-                    let rows = topic_rows(&ctx.view.settings, &created.settings, |_| true);
+                    let rows = topic_rows(&settings, &created.settings, |_| true);
                     let configs = Vec::from_iter(rows.iter().map(creatable));
                     topics.push(&CreatableTopicResult {
                         name: &created.name,

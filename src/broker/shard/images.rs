@@ -1,12 +1,13 @@
 //! Applies metadata images: creates, updates and removes this shard's partitions.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::replica_host::check_followers;
 use super::{Message, Shard, directories, moves};
 use crate::config::TopicMirror;
-use crate::metadata::{Image, Topic, resource_type};
+use crate::metadata::{Image, Topic, complete_defaults, resource_type};
 use crate::node::directory_name;
 use crate::partition::Partition;
 use crate::protocol::ApiKey;
@@ -95,18 +96,18 @@ impl Shard {
         }
     }
 
-    /// Applies the image's dynamic broker settings. Returns whether they have changed.
+    /// Applies the image's defaults and dynamic broker settings. Returns whether they have changed.
     pub(super) fn alter_settings(&mut self, image: &Image) -> bool {
         let node = self.view.identity.node.to_string();
         let of = |image: &Image, resource: &str| {
             image.settings(resource_type::BROKER, resource).cloned().unwrap_or_default()
         };
         let (for_all, for_this) = (of(image, ""), of(image, &node));
-        let before = &self.view.image;
-        if for_all == of(before, "") && for_this == of(before, &node) {
+        let (known, before) = (&self.view.image, complete_defaults(image, &self.view.settings));
+        let is_same = for_all == of(known, "") && for_this == of(known, &node);
+        if is_same && matches!(before, Cow::Borrowed(_)) {
             return false;
         }
-        let before = &self.view.settings;
         let settings = before.altered(&for_all, &for_this).unwrap_or_else(|errors| {
             // The dynamic settings may conflict with a configuration file that was edited after
             // they were set. Apply the ones that still fit, rather than fail.

@@ -151,6 +151,10 @@ fn greeting(
     let (mut text, open) = (String::new(), &all.for_clients);
     let address = listeners::nearest(open);
     let acknowledged = match start.settings.topic_defaults.durability {
+        // The default is the cluster's, which this node may not have reached yet.
+        _ if start.settings.cluster.is_some() && !start.settings.is_set("ack.durability") => {
+            "on disk before they are acknowledged; `millstream topics describe` says on how many"
+        }
         Durability::Quorum if start.settings.cluster.is_some() => {
             "on a majority of their disks before they are acknowledged (ack.durability=quorum)"
         }

@@ -10,6 +10,7 @@ mod bucket;
 mod deleted_credentials;
 mod feature;
 mod former_replicas;
+mod founding;
 mod image;
 mod journal;
 mod kafka;
@@ -40,6 +41,7 @@ pub use self::feature::{
     consequence_of_level, known_features, supported_features,
 };
 pub use self::feature::{MILLSTREAM_CRASHED, MILLSTREAM_LOG_REPORTS};
+pub use self::founding::{complete_defaults, with_new_defaults};
 pub use self::image::{ApplyError, Image, Topic};
 pub use self::journal::{JournalEntry, SnapshotFault};
 pub use self::kafka::{

@@ -87,6 +87,11 @@ impl Layers {
         layers
     }
 
+    /// Whether `name` has another default than its definition's.
+    pub(super) fn has_default(&self, name: &str) -> bool {
+        self.computed.contains_key(name)
+    }
+
     /// The effective value of each explicitly configured setting.
     pub(super) fn effective(&self) -> impl Iterator<Item = (&str, &Given)> {
         self.effective.iter().map(|(name, given)| (name.as_str(), given))

@@ -224,8 +224,9 @@ impl ClusterLayout {
         let settings = &mut self.cluster_settings;
         settings.extend(plan.has(Feature::WornDisks).then(|| "scrub.interval.ms=700".into()));
         settings.extend(self.has_racks.then(|| RACK_AWARE.to_owned()));
-        settings.extend(self.acknowledges_from_memory.then(|| "ack.durability=memory".into()));
-        settings.extend(self.has_disk_quorums.then(|| "ack.durability=quorum".into()));
+        let durability = if self.acknowledges_from_memory { "memory" } else { "disk" };
+        // A new cluster has disk quorums by default.
+        settings.extend((!self.has_disk_quorums).then(|| format!("ack.durability={durability}")));
         settings.extend(balanced::settings().filter(|_| plan.has(Feature::ReplicaBalancing)));
         self.common_settings
             .extend(tiering::settings(plan.seed).into_iter().filter(|_| self.is_tiered));

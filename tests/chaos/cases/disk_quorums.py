@@ -1,4 +1,4 @@
-"""With `ack.durability=quorum`, no single disk delays a commit, and a majority of disks keeps it."""
+"""With `ack.durability=quorum`, the default, no single disk delays a commit, and a majority of disks keeps it."""
 
 import os
 import random
@@ -21,11 +21,9 @@ from disks import VolatileDisk
 from judge import Traffic, compare_replicas
 from nodes import KafkaNode
 
-QUORUM = {"ack.durability": "quorum"}
-
 
 def found_on_disks(cluster, settings):
-    cluster.settings |= QUORUM | settings
+    cluster.settings |= settings
     disks = {node: VolatileDisk(cluster, node) for node in map(cluster.add, (1, 2, 3))}
     cluster.start(*disks)
     return disks
@@ -143,7 +141,7 @@ def majority_keeps_commits(cluster, rounds=3, absent_every=1):
 @case("chaos")
 def replaced_disks_spare_the_others(cluster):
     """All nodes are killed, and two get a new second disk. A partition on their first disks resumes."""
-    nodes = cluster.found(QUORUM)
+    nodes = cluster.found()
     admin.create(cluster, "events", [[1, 2, 3]])
     admin.write(cluster, "events", "kept")
     cluster.stop()
@@ -194,7 +192,7 @@ def upgrade_to_disk_quorums(cluster):
 def disk_quorums_and_kafka(cluster):
     """A partition with a Kafka replica waits for all disks, and an export after a crash is refused until a start."""
     cluster.has_internal_listener = True
-    nodes = cluster.found(SETTINGS | QUORUM)
+    nodes = cluster.found(SETTINGS)
     admin.create(cluster, "events")
     await_open(cluster, 3)
     kafka = cluster.add(4, "broker", kind=KafkaNode)

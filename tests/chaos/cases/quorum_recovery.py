@@ -8,7 +8,7 @@ from pathlib import Path
 import admin
 from broker import BINARY
 from cases import case
-from cases.disk_quorums import QUORUM, await_open, kill_together
+from cases.disk_quorums import await_open, kill_together
 from clients import Failed
 from cluster import expect
 from judge import compare_replicas
@@ -42,7 +42,7 @@ def expect_exit(cluster, node, text):
 @case("chaos")
 def sole_survivor(cluster):
     """Two nodes of three are lost for good. The third stops cleanly, and leads again without an unclean election."""
-    *lost, survivor = cluster.found(QUORUM)
+    *lost, survivor = cluster.found()
     admin.create(cluster, "kept", [[1, 2, 3]])
     admin.write(cluster, "kept", *RECORDS)
     await_open(cluster)
@@ -60,7 +60,6 @@ def sole_survivor(cluster):
 @case("chaos")
 def released_clusters(cluster):
     """The nodes of a release were killed with open disk quorums. Two of them resume with all records."""
-    cluster.settings |= QUORUM
     nodes = [cluster.add(number) for number in (1, 2, 3)]
     voters = ",".join(f"{node.id}@{node.controller_address}" for node in nodes)
     archives = sorted(RELEASED.glob("format-*/cluster.tar.zst"))
@@ -110,7 +109,8 @@ def lost_majority(cluster):
     plan = json.loads(recover("--config", survivor.properties(), "--json"))
     at_risk = {it["topic"] for it in plan["partitions_at_risk"]}
     expect("the plan", (plan["outcome"], plan["voters"]), ("planned", [1, 2, 3]))
-    expect("the topics at risk", at_risk, {"on-brokers", "on-old-voter"})
+    # The survivor has crashed, so the other two disks may have committed more of `kept`.
+    expect("the topics at risk", at_risk, {"kept", "on-brokers", "on-old-voter"})
     expect("the warning", "must stay off" in recover("--data", survivor.data, "--execute"), True)
     expect("a second run", json.loads(recover(survivor.data, "--execute", "--json"))["outcome"], "already_recovered")
 

@@ -16,6 +16,22 @@ use super::{BROKER, TOPIC};
 const FILE: [&str; 2] = ["--config", "server.properties"];
 
 #[test]
+fn a_new_cluster_has_disk_quorums_unless_its_settings_say_otherwise() {
+    let member = ["--controller-listen", "127.0.0.1:0"];
+    let described = |node: &Node| setting(node.address, TOPIC, "t", "ack.durability");
+    let (mut grown, founded) = (Node::start(), Node::start_with(&member));
+    for node in [&grown, &founded] {
+        node.run(&["topics", "create", "t"]);
+    }
+    assert_eq!(described(&founded), ("quorum".to_owned(), 5));
+    assert_eq!(described(&grown), ("disk".to_owned(), 5));
+    grown.restart_with(&member);
+    assert_eq!(described(&grown), ("quorum".to_owned(), 5));
+    grown.restart_with(&[&member[..], &["--set", "ack.durability=disk"]].concat());
+    assert_eq!(described(&grown), ("disk".to_owned(), 4));
+}
+
+#[test]
 fn values_come_from_the_environment_and_from_files() {
     let folder = Folder::on_disk();
     let path = folder.path().display();

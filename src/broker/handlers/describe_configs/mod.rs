@@ -19,7 +19,7 @@ use crate::config::{
     BrokerSettings, Described, Kind, Source, Synonym, describe_broker, describe_broker_defaults,
     describe_client_metrics, describe_group, describe_topic,
 };
-use crate::metadata::{Image, resource_type, validate_topic_name};
+use crate::metadata::{Image, complete_defaults, resource_type, validate_topic_name};
 use crate::protocol::messages::create_topics::CreatableTopicConfigs;
 use crate::protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
@@ -59,7 +59,8 @@ pub(crate) fn on_controller(ctx: &mut Context<'_>, frame: &Frame<'_>, _: InOffic
     let dynamic = |name: &str| ctx.image.settings(resource_type::BROKER, name).cloned();
     let [for_all, own] =
         ["", &ctx.view.identity.node.to_string()].map(dynamic).map(Option::unwrap_or_default);
-    serve(ctx, frame, &ctx.view.settings.altered_fitting(&for_all, &own))
+    let settings = complete_defaults(ctx.image, &ctx.view.settings).altered_fitting(&for_all, &own);
+    serve(ctx, frame, &settings)
 }
 
 fn serve(ctx: &mut Context<'_>, frame: &Frame<'_>, settings: &BrokerSettings) -> Handled {

@@ -19,7 +19,7 @@ use crate::config::BrokerSettings;
 use crate::consensus::{InheritedImage, Quorum, QuorumConfig};
 use crate::controller::{ActiveController, Reachability};
 use crate::io::{DiskOp, FileName};
-use crate::metadata::{Image, Loader};
+use crate::metadata::{Image, Loader, with_new_defaults};
 use crate::peers::Lane;
 use crate::prng::Prng;
 use crate::protocol::Call;
@@ -108,7 +108,7 @@ impl ClusterNode {
             // log above the standalone broker's epochs, so that epochs keep rising.
             end: Offset::new(image.at.index as i64 + 1),
             epoch: i32::try_from(image.at.term + 1).expect("one term for each start"),
-            records: image.founding_records(),
+            records: with_new_defaults(image.clone()).founding_records(),
         });
         let cluster_id = stored.map(|image| image.cluster_id);
         let ((root, directory_id), is_restored) = (boot.first_directory(), boot.is_restored());

@@ -43,7 +43,7 @@ use crate::config::{BrokerSettings, ClusterSettings};
 use crate::metadata::{
     ELIGIBLE_LEADERS_VERSION, IN_SYNC_MIN_SETTING, Image, Loader, METADATA_VERSION,
     MILLSTREAM_LOG_REPORTS, MILLSTREAM_REPLICATION, MetadataRecord, RecordEncoder,
-    consequence_of_level, resource_type,
+    consequence_of_level, resource_type, with_new_defaults,
 };
 use crate::planted::{Bug, planted};
 use crate::prng::Prng;
@@ -328,7 +328,7 @@ impl ActiveController {
         self.write(records.iter().filter_map(|record| encoder.record(record)).collect());
     }
 
-    /// Writes the cluster's initial feature levels. They come from `formatted`, the records of
+    /// Writes the cluster's defaults and initial feature levels. Those come from `formatted`, the records of
     /// Kafka's `storage format`, clamped to the supported range. Without such records, the default
     /// levels are used. Unusable records are ignored: the caller has made sure with
     /// `check_formatted_records` that no carried record is among them.
@@ -352,7 +352,7 @@ impl ActiveController {
                 *level = possible;
             }
         }
-        self.write(image.kafka_records());
+        self.write(with_new_defaults(image).kafka_records());
     }
 
     /// Stores `min.insync.replicas` as a cluster-wide setting and removes per-broker overrides.

@@ -23,6 +23,7 @@ mod threads;
 mod tiering;
 mod unread;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -211,6 +212,15 @@ impl BrokerSettings {
         let skipped = for_this.keys().filter(|name| !kept.contains_key(*name));
         settings.layers.skipped = skipped.cloned().collect();
         settings
+    }
+
+    /// These settings with `quorum` as the default of `ack.durability`.
+    pub fn with_disk_quorums_by_default(&self) -> Cow<'_, Self> {
+        if self.layers.has_default("ack.durability") {
+            return Cow::Borrowed(self);
+        }
+        let layers = self.layers.with_default("ack.durability", "quorum".to_owned());
+        Cow::Owned(self.over(layers).expect("only a default has changed"))
     }
 
     /// Returns these settings with a segment size that may be below the minimum for users, so that

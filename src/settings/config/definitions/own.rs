@@ -13,7 +13,7 @@ use crate::config::definition::{
 pub(super) static BROKER_ROWS: &[Definition] = &[
     row("ack.durability", Text, Some("disk"), DURABILITIES, ClusterWide, Effective,
         "Whether a write is acknowledged once it is on the disks of all in-sync replicas, on \
-         those of a majority, or only in memory."),
+         those of a majority (the default of a new cluster), or only in memory."),
     row("produce.validation", Text, Some("full"), OneOf(&["header", "full"]), ReadOnly, Effective,
         "Whether the broker decompresses a batch and validates every record, or trusts its header \
          and so may store a broken batch that stops every consumer of its partition."),
@@ -217,7 +217,7 @@ pub(super) static TOPIC_ROWS: &[Definition] = &[
     inheriting("ack.durability", Text, Some("disk"), DURABILITIES, &[same("ack.durability")],
         Effective,
         "Whether a write is acknowledged once it is on the disks of all in-sync replicas, on \
-         those of a majority, or only in memory."),
+         those of a majority (the default of a new cluster), or only in memory."),
     inheriting("latency.objectives", List, Some(""), ItemsOrNone, &[same("latency.objectives")],
         Effective,
         "Up to four limits on the time until an acknowledgement or a delivery, such as \

@@ -9,7 +9,7 @@ fn kafka_version(record_type: u8, level: i16) -> Option<u8> {
         0 => Some(1 + steps(&[8, 17, 30])),
         3 | 5 => Some(steps(&[17, 23])),
         17 => Some(1 + steps(&[17, 30])),
-        1 | 2 | 9 | 12 | 15 | 20 => Some(0),
+        1 | 2 | 4 | 9 | 12 | 15 | 20 => Some(0),
         _ => None,
     }
 }
