@@ -7,6 +7,7 @@ use crate::log::LeaderEpochs;
 use crate::partition::Partition;
 use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, Batches, BatchesEnd, is_producer_reset};
+use crate::store::Settlement;
 use crate::types::{LeaderEpoch, Offset};
 
 /// Largest offset accepted from a leader. Checkpoints can store offsets below twice this value,
@@ -88,16 +89,24 @@ impl<'a> FollowerLog<'a> {
     /// An empty log fetches from `leader_start`, the leader's log start offset, if that is higher.
     /// This matters if `leader_start` lies in the middle of a batch. The empty log then begins at
     /// that batch's base offset, and the leader would reject a fetch from there as out of range.
-    pub fn position(&self, leader_start: Offset) -> FetchPosition {
+    pub fn position(&self, leader_start: Offset, settlement: Settlement) -> FetchPosition {
         let last_epoch = self.epochs.latest();
+        let (durable, log_start) = match settlement {
+            Settlement::Pending { durable_start, durable_end, .. }
+                if !planted(Bug::ReportMemoryAsDisk) =>
+            {
+                (Some(durable_end), durable_start)
+            }
+            _ => (None, self.start),
+        };
         FetchPosition {
             leader_epoch: self.leader_epoch,
             offset: if last_epoch.is_none() { self.end.max(leader_start) } else { self.end },
-            durable: None,
+            durable,
             last_epoch: last_epoch
                 .filter(|_| !planted(Bug::IgnoreDivergence))
                 .unwrap_or(LeaderEpoch::UNKNOWN),
-            log_start: self.start,
+            log_start,
             lacks_space: self.lacks_space,
         }
     }

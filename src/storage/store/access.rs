@@ -22,12 +22,12 @@ use crate::wal::{LaneClaim, Wal};
 /// See [`Store::settlement`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Settlement {
-    /// Fetched batches wait for room.
-    Queued,
-    /// All changes are in the log, but its disk has only this range of offsets.
-    Appended {
+    /// The disk has only this range of offsets.
+    Pending {
         durable_start: Offset,
         durable_end: Offset,
+        /// Whether all changes are in the log. If not, fetched batches wait for room.
+        is_appended: bool,
     },
     Settled,
 }
@@ -115,14 +115,12 @@ impl Store {
         let durable_end = partition.durable_end().offset;
         let has_start = self.lane_of(slot).wal().durable_lsn() >= log_start;
         let is_durable = durable_end >= end.min(partition.end().offset) && has_start;
-        if queued > 0 {
-            Settlement::Queued
-        } else if is_durable || planted(Bug::FetchBeforeCommit) {
-            Settlement::Settled
-        } else {
-            let start = if has_start { partition.log.start_offset() } else { earlier_start };
-            Settlement::Appended { durable_start: start, durable_end }
+        let is_appended = queued == 0;
+        if is_appended && (is_durable || planted(Bug::FetchBeforeCommit)) {
+            return Settlement::Settled;
         }
+        let durable_start = if has_start { partition.log.start_offset() } else { earlier_start };
+        Settlement::Pending { durable_start, durable_end, is_appended }
     }
 
     /// Reads a part of the log of `slot`.

@@ -224,7 +224,7 @@ impl FetcherHost<'_> {
             let settlement = self.service.store().settlement(slot);
             let partition = self.service.partition(slot);
             if partition.replica.is_in_disk_quorum
-                && matches!(settlement, Settlement::Appended { .. })
+                && matches!(settlement, Settlement::Pending { is_appended: true, .. })
             {
                 let (directory, end) = (partition.log.log_directory(), partition.end().offset);
                 let is_over = self.patience.is_over(now, directory.index);
@@ -243,7 +243,7 @@ impl FetcherHost<'_> {
                 self.fetcher.set_step(id, FollowerStep::LookUp(OffsetLookup::LogStart));
                 continue;
             }
-            let position = self.position(slot, committed.start, settlement);
+            let position = self.log(slot).position(committed.start, settlement);
             let pause = (position.offset < committed.end).then(|| self.pause(id, committed.end));
             let step = match pause.flatten() {
                 Some(pause) => FollowerStep::PauseUntil(now.after(pause.min(THROTTLE_PAUSE_MAX))),
@@ -253,16 +253,8 @@ impl FetcherHost<'_> {
         }
     }
 
-    fn position(&self, slot: u32, leader_start: Offset, settlement: Settlement) -> FetchPosition {
-        let position = self.log(slot).position(leader_start);
-        match settlement {
-            Settlement::Appended { durable_start, durable_end }
-                if !planted(Bug::ReportMemoryAsDisk) =>
-            {
-                FetchPosition { durable: Some(durable_end), log_start: durable_start, ..position }
-            }
-            _ => position,
-        }
+    fn position(&self, slot: u32, leader_start: Offset) -> FetchPosition {
+        self.log(slot).position(leader_start, self.service.store().settlement(slot))
     }
 
     /// Tells the fetcher how far the disks have got with the partitions that are ahead of them.
@@ -271,7 +263,7 @@ impl FetcherHost<'_> {
             let Some(slot) = self.slot(id) else { continue };
             // If the log has no room for the new start, the next response tries again.
             self.service.store_mut().follow_log_start(slot, leader_start);
-            let position = self.position(slot, leader_start, self.service.store().settlement(slot));
+            let position = self.position(slot, leader_start);
             self.fetcher.synced(self.now.instant, id, position);
         }
     }
@@ -578,8 +570,7 @@ impl FetcherHost<'_> {
             if start == end {
                 return self.cross_gap(id, slot, start);
             }
-            let position = self.position(slot, start, self.service.store().settlement(slot));
-            return self.fetcher.set_step(id, FollowerStep::Fetch(position));
+            return self.fetcher.set_step(id, FollowerStep::Fetch(self.position(slot, start)));
         }
         if lookup == OffsetLookup::LogEnd && offset.is_some_and(|it| self.objects(id, slot, it, it))
         {
