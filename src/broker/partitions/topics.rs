@@ -231,6 +231,8 @@ pub struct Topics {
     with_objectives: BTreeSet<Uuid>,
     has_objectives: bool,
     tightest_limit: Option<Duration>,
+    /// The broker's settings, from which those of the topics inherit.
+    resolved_over: Option<Arc<BrokerSettings>>,
 }
 
 impl Topics {
@@ -267,8 +269,10 @@ impl Topics {
         self.by_name(name)?.partition(partition)
     }
 
-    /// Updates the `changed` topics from `image`.
-    pub fn update(&mut self, image: &Image, changed: &[Uuid], broker: &BrokerSettings) {
+    /// Updates the `changed` topics from `image`. After a change of `broker`, these are all topics.
+    pub fn update(&mut self, image: &Image, changed: &[Uuid], broker: &Arc<BrokerSettings>) {
+        let before = self.resolved_over.replace(Arc::clone(broker));
+        let has_same_defaults = before.is_some_and(|it| Arc::ptr_eq(&it, broker));
         for id in changed {
             self.with_objectives.remove(id);
             let Some(topic) = image.topic(*id) else {
@@ -279,7 +283,13 @@ impl Topics {
                 }
                 continue;
             };
-            let settings = TopicSettings::resolve_fitting(&topic.settings, broker);
+            // Most changes are those of a partition's leader or in-sync replicas.
+            let settings = match self.by_id.get(id) {
+                Some(known) if has_same_defaults && known.topic.settings == topic.settings => {
+                    Arc::clone(&known.settings)
+                }
+                _ => Arc::new(TopicSettings::resolve_fitting(&topic.settings, broker)),
+            };
             self.with_objectives.extend(settings.has_own_objectives.then_some(*id));
             let may_tier = broker.tiering.is_some() && !is_internal(&topic.name);
             let entry = TopicEntry {
@@ -287,7 +297,7 @@ impl Topics {
                 tiering: if may_tier { settings.tiering.mode } else { TierMode::Off },
                 holds_schemas: *topic.name == *SCHEMAS_TOPIC,
                 subjects: validated_subjects(&topic.name, &settings),
-                settings: Arc::new(settings),
+                settings,
                 is_standalone: broker.cluster.is_none(),
                 former_replicas: image.former_replicas(*id).unwrap_or(0),
             };
@@ -309,10 +319,10 @@ mod tests {
     use super::*;
     use crate::config::{Machine, Sources};
 
-    fn broker(overrides: &[&str]) -> BrokerSettings {
+    fn broker(overrides: &[&str]) -> Arc<BrokerSettings> {
         let machine = Machine { memory_bytes: 1 << 30, cores: 2 };
         let sources = Sources { file: None, overrides, machine, strict: true };
-        BrokerSettings::resolve(&sources).unwrap().settings
+        Arc::new(BrokerSettings::resolve(&sources).unwrap().settings)
     }
 
     fn entry(name: &str, id: u64, overrides: &[(&str, &str)]) -> TopicEntry {

@@ -341,7 +341,7 @@ mod tests {
         let overrides = &["min.insync.replicas=2"];
         let sources = Sources { file: None, overrides, machine, strict: true };
         let mut topics = Topics::default();
-        topics.update(&image, &ids, &BrokerSettings::resolve(&sources).unwrap().settings);
+        topics.update(&image, &ids, &BrokerSettings::resolve(&sources).unwrap().settings.into());
 
         let backup = backup_of(&image, &topics);
         assert_eq!(backup.shapes, [(1, 3), (1, 3)]);
