@@ -204,7 +204,17 @@ impl Manifest {
     /// Leads up to the local log. Each earlier record of that log has been uploaded.
     pub(super) fn adoption_before(&self, survey: &FolderSurvey, local: &LocalLog<'_>) -> Adoption {
         let (end, unnamed) = self.winning_history(survey, Some(local));
-        self.adoption(unnamed, end..local.offsets.start)
+        let mut adoption = self.adoption(unnamed.clone(), end..local.offsets.start);
+        // Another replica's log may begin where the last segment ends, and nothing would adopt the
+        // rest of a named segment. Its epochs show that the local log has the same records.
+        if let Some(last) = adoption.segments.last_mut()
+            && last.end_offset == local.offsets.start
+            && survey.epochs.get(&last.name).is_some_and(|it| !it.entries().is_empty())
+            && let Some(whole) = unnamed.iter().find(|it| it.name == last.name)
+        {
+            last.end_offset = whole.end_offset.min(local.offsets.end);
+        }
+        adoption
     }
 
     /// Leads as far as the folder's segments go without a gap.

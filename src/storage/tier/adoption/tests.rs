@@ -81,10 +81,12 @@ fn the_later_history_replaces_an_earlier_manifests_wherever_the_local_log_begins
     for log in [CUT, UNKNOWN] {
         // A successor of the winner has uploaded the winner's records.
         let unnamed: &[Uploads] = &[(2, FIRST, &[30, 50]), (4, log, &[15, 25, 40])];
+        // A segment with epochs is not cut where the local log begins.
+        let either = |whole, cut| if log == CUT { whole } else { cut };
         for (start, served) in [
             (12, "0-10@2 10-15@2"),
-            (20, "0-10@2 10-15@2 15-20@4"),
-            (30, "0-10@2 10-15@2 15-25@4 25-30@4"),
+            (20, either("0-10@2 10-15@2 15-25@4", "0-10@2 10-15@2 15-20@4")),
+            (30, either("0-10@2 10-15@2 15-25@4 25-40@4", "0-10@2 10-15@2 15-25@4 25-30@4")),
             (40, "0-10@2 10-15@2 15-25@4 25-40@4"),
         ] {
             assert_eq!(shown(&claimed(named, unnamed, CUT, start)), (served.into(), 2));
