@@ -112,6 +112,7 @@ fn respond(
     result: &Result<CoordinatorKind, (ErrorCode, String)>,
 ) {
     let (image, topics, own) = (ctx.image, &ctx.view.topics, ctx.view.identity.node);
+    let successors = &ctx.view.successors;
     let none = |error: ErrorCode, message| Coordinator {
         node_id: -1,
         port: -1,
@@ -126,8 +127,8 @@ fn respond(
             let share = (*kind == CoordinatorKind::ShareStates).then(|| ShareKey::parse(key));
             let canonical = share.flatten().map(|it| it.to_string());
             let id = kind.partition_of(topics, canonical.as_ref().unwrap_or(key));
-            let state = id.and_then(|id| image.partition(id));
-            leader_of(image, state, own, listener)
+            let state = id.and_then(|id| Some(successors.shown(id, image.partition(id)?)));
+            leader_of(image, state.as_deref(), own, listener)
                 .unwrap_or_else(|why| none(ErrorCode::CoordinatorNotAvailable, why))
         }
         (None, Err((error, message))) => none(*error, message),

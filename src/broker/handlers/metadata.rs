@@ -22,6 +22,7 @@ use crate::protocol::messages::metadata::{
     MetadataResponseTopic,
 };
 use crate::protocol::{ApiKey, Array, ArrayWriter, ErrorCode};
+use crate::replication::Successors;
 use crate::request::authorizer::NO_OPERATIONS;
 use crate::request::context::{Context, Frame, Handled, Pending, Step};
 use crate::request::replicas::Replicas;
@@ -203,6 +204,10 @@ impl MetadataQuery {
 
     fn respond(&mut self, ctx: &mut Context<'_>, who: &Requester) {
         self.view = ctx.has_authorizer().then(|| self.view_of(ctx, who));
+        if !ctx.view.successors.is_empty() {
+            // A shared response stands for the image alone.
+            return self.build(ctx);
+        }
         if let Some(frame) = ctx.state.shared_responses.find(self, ctx.image) {
             return ctx.state.responder.repeat(ctx.correlation_id, frame);
         }
@@ -211,7 +216,7 @@ impl MetadataQuery {
     }
 
     fn build(&self, ctx: &mut Context<'_>) {
-        let image = Arc::clone(ctx.image);
+        let (image, successors) = (Arc::clone(ctx.image), &ctx.view.successors);
         let unrestricted = |is_requested, resource: AclResource| match is_requested {
             true => resource.operation_bits(),
             false => NO_OPERATIONS,
@@ -230,7 +235,7 @@ impl MetadataQuery {
                     };
                     match (found, operations(index)) {
                         (Some(topic), Some(allowed)) => {
-                            self.push_topic(&mut topics, &image, topic, allowed);
+                            self.push_topic(&mut topics, (&image, successors), topic, allowed);
                         }
                         (_, allowed) => topics.push(&self.failed(wanted, allowed)),
                     }
@@ -239,7 +244,7 @@ impl MetadataQuery {
             None => {
                 for (index, topic) in image.topics().enumerate() {
                     let Some(allowed) = operations(index) else { continue };
-                    self.push_topic(&mut topics, &image, topic, allowed);
+                    self.push_topic(&mut topics, (&image, successors), topic, allowed);
                 }
             }
         }
@@ -265,11 +270,18 @@ impl MetadataQuery {
         });
     }
 
-    fn push_topic(&self, topics: &mut ArrayWriter, image: &Image, topic: &Topic, operations: i32) {
+    fn push_topic(
+        &self,
+        topics: &mut ArrayWriter,
+        (image, successors): (&Image, &Successors),
+        topic: &Topic,
+        operations: i32,
+    ) {
         let mut partitions = topics.inner();
-        for (index, state) in (0..).zip(topic.partitions.iter()) {
-            let replicas = Replicas::of(image, &self.listener, state);
-            partitions.push(&partition(self.version, (index, state), &replicas));
+        for (id, state) in topic.states() {
+            let state = successors.shown(id, state);
+            let replicas = Replicas::of(image, &self.listener, &state);
+            partitions.push(&partition(self.version, (id.partition.get(), &state), &replicas));
         }
         topics.push_around(partitions, |partitions| MetadataResponseTopic {
             error_code: 0,

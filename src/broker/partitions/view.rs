@@ -8,6 +8,7 @@ use crate::config::{BrokerSettings, Endpoint};
 use crate::metadata::Image;
 use crate::peers::ServedVersions;
 use crate::record::SubjectIndex;
+use crate::replication::Successors;
 use crate::tier::BrokerPlace;
 use crate::types::{Address, Instant, NodeId, Offset, ShardId};
 
@@ -66,6 +67,8 @@ pub struct ShardView {
     pub cluster: ClusterView,
     /// The topics with their settings resolved.
     pub topics: Topics,
+    /// Leaders that are newer than `image`.
+    pub successors: Successors,
     /// The schema ids that this node's registry has published last.
     pub subjects: SubjectIndex,
     /// Set once the shard accepts connections. It stays set during the shutdown.

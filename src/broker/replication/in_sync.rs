@@ -6,12 +6,12 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::leader::{Leadership, ProposalStage};
-use super::{FollowerId, ReplicationFigures, RetryPause, requests};
+use super::{FollowerId, ReplicationFigures, RetryPause, Successor, requests};
 use crate::metadata::{Image, PartitionState};
 use crate::planted::{Bug, planted};
 use crate::protocol::messages::alter_partition::{AlterPartitionResponse, PartitionResult};
 use crate::protocol::{Call, CallResult, ErrorCode};
-use crate::types::{Instant, Map, NodeId, Offset, PartitionIndex, TopicPartition};
+use crate::types::{Instant, LeaderEpoch, Map, NodeId, Offset, PartitionIndex, TopicPartition};
 
 /// Maximum partitions per AlterPartition request. Kafka's controller writes at most 10,000 records
 /// for one request.
@@ -30,6 +30,7 @@ pub struct Leaderships {
     pause: RetryPause,
     counts: ReplicationFigures,
     is_handover_refused: bool,
+    successors: Vec<Successor>,
 }
 
 impl Leaderships {
@@ -115,6 +116,12 @@ impl Leaderships {
         let code = ErrorCode::from_code(result.error_code);
         let is_done = matches!(code, Some(ErrorCode::None | ErrorCode::NewLeaderElected));
         self.counts.in_sync_failures += u64::from(!is_done);
+        // Kafka and releases before format 16 name no successor.
+        let (leader, epoch) =
+            (NodeId::new(result.leader_id), LeaderEpoch::new(result.leader_epoch));
+        if code == Some(ErrorCode::NewLeaderElected) && epoch > leadership.epoch {
+            self.successors.push(Successor { id, leader, epoch });
+        }
         match code {
             Some(ErrorCode::None) if is_current => {
                 let in_sync: Vec<NodeId> = result.isr.iter().map(NodeId::new).collect();
@@ -140,6 +147,11 @@ impl Leaderships {
             ) => proposal.stage = ProposalStage::AwaitsImage,
             _ => {}
         }
+    }
+
+    /// The new leaders that the controller has named since the last call.
+    pub fn take_successors(&mut self) -> Vec<Successor> {
+        std::mem::take(&mut self.successors)
     }
 
     /// Whether, since the last call, the controller has rejected a request to hand leadership to a

@@ -160,6 +160,8 @@ pub struct Leadership {
     proposes_from: Instant,
     hands_over_from: Instant,
     is_stranded: bool,
+    /// The controller has elected a successor, which the image does not show yet.
+    is_replaced: bool,
     disk: DiskCondition,
     /// The appends that are refused for a handover from a slow disk, and when that began.
     drain: Option<(HandoverBar, Instant)>,
@@ -185,6 +187,7 @@ impl Leadership {
             proposes_from: now,
             hands_over_from: now,
             is_stranded: false,
+            is_replaced: false,
             disk: DiskCondition::Sound,
             drain: None,
             leaving_end: None,
@@ -245,6 +248,12 @@ impl Leadership {
     pub(super) fn withdraw_handover(&mut self, now: Instant) {
         (self.proposal, self.hands_over_from) = (None, now.after(HANDOVER_PAUSE));
         self.drain = None;
+    }
+
+    /// Strands the leader for good if `epoch` is a later one. Returns whether it is.
+    pub fn replace_in(&mut self, epoch: LeaderEpoch) -> bool {
+        self.is_replaced |= epoch > self.epoch;
+        self.is_replaced
     }
 
     pub fn has_proposal(&self) -> bool {
@@ -317,7 +326,7 @@ impl Leadership {
             elected_at: self.elected_at,
             lacks_in_sync: count < self.in_sync_min() && !planted(Bug::AdvanceBelowMinInSync),
             needs_session: count == 1 && has_followers && self.policy.allows_unclean_election,
-            is_stranded: self.is_stranded,
+            is_stranded: self.is_stranded || self.is_replaced,
             handover: self.drain.map(|(bar, _)| bar).or(leaving_bar),
             quorum_end: None,
         }

@@ -14,6 +14,7 @@ mod relay;
 mod requests;
 mod space;
 mod succession;
+mod successors;
 #[cfg(test)]
 mod tests;
 mod throttle;
@@ -40,6 +41,7 @@ pub use self::relay::{
 pub use self::requests::{copied_batches, fetch_copy};
 pub use self::space::SpaceWatch;
 pub use self::succession::{Successions, awaits_predecessor};
+pub use self::successors::{Successor, Successors};
 pub use self::throttle::ReplicationThrottle;
 
 /// Identifies one incarnation of a follower.

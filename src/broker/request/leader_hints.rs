@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use super::context::Context;
 use crate::metadata::Image;
 use crate::protocol::ErrorCode;
+use crate::replication::Successors;
 use crate::types::{NodeId, TopicPartition};
 
 /// A node id, host, port and rack.
@@ -14,6 +15,7 @@ type HintedNode<'a> = (i32, &'a str, i32, Option<&'a str>);
 /// Collects the current leaders that one response reports, with their endpoints.
 pub(crate) struct LeaderHints<'a> {
     image: &'a Image,
+    successors: &'a Successors,
     own: NodeId,
     listener: &'a str,
     nodes: BTreeMap<NodeId, HintedNode<'a>>,
@@ -21,7 +23,8 @@ pub(crate) struct LeaderHints<'a> {
 
 impl<'a> LeaderHints<'a> {
     pub(crate) fn new<'c: 'a>(ctx: &Context<'c>, listener: &'a str) -> Self {
-        Self { image: ctx.image, own: ctx.view.identity.node, listener, nodes: BTreeMap::new() }
+        let (image, successors, own) = (ctx.image, &ctx.view.successors, ctx.view.identity.node);
+        Self { image, successors, own, listener, nodes: BTreeMap::new() }
     }
 
     /// Returns the leader id and epoch to report with this error, if any.
@@ -30,7 +33,8 @@ impl<'a> LeaderHints<'a> {
         if !is_fenced && error_code != ErrorCode::NotLeaderOrFollower.code() {
             return None;
         }
-        let state = self.image.partition(id).filter(|it| is_fenced || it.leader != self.own)?;
+        let state = self.image.partition(id).map(|it| self.successors.shown(id, it));
+        let state = state.filter(|it| is_fenced || it.leader != self.own)?;
         let broker = self.image.brokers.get(&state.leader)?;
         let (leader, endpoint) = (state.leader.get(), broker.endpoint(self.listener)?);
         let node = (leader, endpoint.host.as_str(), endpoint.port.into(), broker.rack.as_deref());

@@ -4,7 +4,7 @@ use super::balancing::BalanceMessage;
 use super::coordinators::CoordinatorHost;
 use super::delivery::{DeliveryHost, LETTERS_DISK};
 use super::objectives::ObjectiveHost;
-use super::replica_host::{MIRROR_DISK, PROBE_DISK};
+use super::replica_host::{MIRROR_DISK, PROBE_DISK, take_successors};
 use super::tiering::TieringHost;
 use super::{Effect, Message, Shard, directories, moves, readers};
 use crate::controller::{self, Command};
@@ -422,6 +422,10 @@ impl Shard {
             }
             Message::Replicated => self.with_membership(now, |it, _| it.shard_drained(now)),
             Message::Disks(news) => self.disk_host().take_news(now, *news),
+            Message::Succeeded(successors) => {
+                take_successors(now, &mut self.view, &mut self.service, &successors);
+                self.uncoordinate_lost(now);
+            }
             Message::DirectoryFull { id, is_full } => self.disk_host().count_full(id, is_full),
             Message::Delivered(note) => {
                 let Self { objectives, view, service, effects, timing, .. } = self;

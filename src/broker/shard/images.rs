@@ -60,6 +60,7 @@ impl Shard {
             self.take_topic(now, topic);
         }
         let index = image.at.index;
+        self.view.successors.forget_applied(&image);
         self.take_quotas(&image);
         let configured =
             altered || !image.has_same_settings(&self.view.image, resource_type::GROUP);

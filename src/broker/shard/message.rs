@@ -15,7 +15,7 @@ use crate::partitions::delivery::DeliveryQuestion;
 use crate::partitions::{Answer, Ask, CoordinatorQuestion, FollowerWake};
 use crate::peers::DelegationMessage;
 use crate::quota::{Usage, Verdict};
-use crate::replication::RelayMessage;
+use crate::replication::{RelayMessage, Successor};
 use crate::request::ClusterView;
 use crate::store::{MissingRecords, Reply, Sources};
 use crate::types::{ConnectionId, Instant, Lsn, NodeId, TopicPartition, Uuid};
@@ -106,6 +106,8 @@ pub enum Message {
     /// To the first shard of a stopping broker, once: the followers have the sender's records of `acks=1`.
     Replicated,
     Disks(Box<DiskNews>),
+    /// The controller has elected these leaders in place of this node.
+    Succeeded(Box<[Successor]>),
     /// A log directory has started or stopped rejecting appends for lack of space. The first shard
     /// collects these reports, and sends the result to the others.
     DirectoryFull {

@@ -240,6 +240,7 @@ impl Shard {
                 settings,
                 image: Arc::new(Image::new(Uuid::ZERO)),
                 topics: Topics::default(),
+                successors: Default::default(),
                 subjects: Default::default(),
                 serving: false,
                 stopping: false,

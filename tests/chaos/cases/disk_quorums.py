@@ -139,6 +139,31 @@ def majority_keeps_commits(cluster, rounds=3, absent_every=1):
 
 
 @case("chaos")
+def hung_node_names_successors(cluster):
+    """A node whose only disk hangs cannot store metadata, but sends its clients to the new leaders."""
+    disks = found_on_disks(cluster, PATIENT)
+    hung = next(node for node in disks if node is not cluster.controller())
+    others = [node.id for node in disks if node is not hung]
+    admin.create(cluster, "events", [[hung.id, *others]])
+    await_open(cluster)
+
+    def refusal():
+        answer = admin.offer(hung, "events", "more")
+        return answer.current_leader.leader_id in others and answer
+
+    with disks[hung].stalled():
+        answer = cluster.wait("a refusal that names the successor", refusal, 0.01)
+        successor = answer.current_leader.leader_id
+        expect("the producer's error", answer.error_code, codes.NOT_LEADER_OR_FOLLOWER)
+        expect("the leader in Metadata", cluster.partitions(hung, "events")["events", 0].leader_id, successor)
+        fetched = admin.fetch(hung, "events", admin.fetch(hung, "events").high_watermark)
+        expect("the successor for a consumer", fetched.current_leader.leader_id, successor)
+        cluster.wait("the successor", lambda: admin.offer(cluster[successor], "events", "last").error_code == 0)
+    cluster.settle()
+    return compare_replicas(cluster)
+
+
+@case("chaos")
 def replaced_disks_spare_the_others(cluster):
     """All nodes are killed, and two get a new second disk. A partition on their first disks resumes."""
     nodes = cluster.found()

@@ -151,7 +151,14 @@ fn alter_one(
     };
     let result =
         PartitionResult { partition_index, error_code: error_code(&altered), ..Default::default() };
-    let Ok(state) = altered else { return (result, Default::default()) };
+    let state = match altered {
+        Ok(state) => state,
+        // The sender may be unable to store the metadata that names its successor.
+        Err(ControlError::NewLeaderElected) => {
+            controller.head().partition(id).expect("it has just changed")
+        }
+        Err(_) => return (result, Default::default()),
+    };
     let result = PartitionResult {
         leader_id: state.leader.get(),
         leader_epoch: state.leader_epoch.get(),

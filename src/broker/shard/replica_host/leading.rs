@@ -7,6 +7,7 @@ use super::ReplicaHost;
 use crate::partitions::{PartitionService, ShardView};
 use crate::peers::Lane;
 use crate::protocol::CallResult;
+use crate::replication::Successor;
 use crate::shard::{Connections, Effects, Message};
 use crate::trace::Event;
 use crate::types::{Instant, Now, ShardId, TopicPartition};
@@ -64,6 +65,23 @@ pub(in crate::shard) fn check_followers(
     service.leading_mut().sessions.retain(|it| connections.get(it).is_some());
 }
 
+/// Sends the clients of this node to the new leaders. The sender's own clients are dismissed only
+/// now, so that the shards of their connections know the successors first.
+pub(in crate::shard) fn take_successors(
+    now: Now,
+    view: &mut ShardView,
+    service: &mut PartitionService,
+    successors: &[Successor],
+) {
+    view.successors.add(&view.image, successors);
+    for &Successor { id, epoch, .. } in successors {
+        if service.at(now, view).with_leadership(id, |it, _| it.replace_in(epoch)) == Some(true) {
+            let store = service.store_mut();
+            store.dismiss_clients(store.slot(id).expect("it is led"), now);
+        }
+    }
+}
+
 impl ReplicaHost<'_> {
     /// Sends the pending ISR changes to the controller, if a call is due.
     pub(super) fn alter_partitions(&mut self, now: Now) {
@@ -86,6 +104,10 @@ impl ReplicaHost<'_> {
             self.service.at(now, self.view).with_leadership(id, |_, _| ());
             // Make the followers fetch again: another one may now be able to join the ISR.
             self.service.leading_mut().wake_followers(id);
+        }
+        let successors = self.service.leading_mut().leaderships.take_successors();
+        if !successors.is_empty() {
+            self.effects.send_to_all(|| Message::Succeeded(successors.as_slice().into()));
         }
         if self.service.leading_mut().leaderships.take_handover_refusal() {
             let problem = "the controller does not move leaderships off a full disk or a slow one, \

@@ -18,7 +18,7 @@ pub(super) use self::disks::{DiskHost, PROBE_DISK};
 use self::fetching::FetchLink;
 pub(super) use self::following::Following;
 pub(super) use self::health::ShardHealth;
-pub(super) use self::leading::{check_followers, wake_followers};
+pub(super) use self::leading::{check_followers, take_successors, wake_followers};
 pub(super) use self::mirroring::{CopyLedger, MIRROR_DISK, MirrorHost};
 pub(super) use self::roles::Roles;
 use super::Effects;
