@@ -11,7 +11,7 @@
 use super::ActiveController;
 use super::election::PartitionRules;
 use super::replica_log::{ReplicaLog, ReportedLogs};
-use crate::metadata::{Broker, MILLSTREAM_CRASHED, NO_LEADER, PARTIAL_EPOCH, PartitionState};
+use crate::metadata::{Broker, NO_LEADER, PARTIAL_EPOCH, PartitionState};
 use crate::planted::{Bug, planted};
 use crate::types::{NodeId, Uuid};
 
@@ -95,9 +95,8 @@ impl ActiveController {
     ///
     /// A clean stop has written all that was in memory. Only a run that has registered can stop
     /// cleanly, so an earlier crash has been noted already.
-    pub(super) fn restart_in_disk_quorums(&mut self, broker: &Broker) {
-        let stays_eligible =
-            !broker.features.contains_key(MILLSTREAM_CRASHED) || planted(Bug::EligibleAfterRestart);
+    pub(super) fn restart_in_disk_quorums(&mut self, broker: &Broker, has_crashed: bool) {
+        let stays_eligible = !has_crashed || planted(Bug::EligibleAfterRestart);
         let states = self.head().topics().flat_map(|topic| topic.states());
         let open =
             states.filter(|(_, it)| it.has_open_disk_quorum() && it.replicas.contains(&broker.id));

@@ -112,6 +112,7 @@ impl ActiveController {
             self.events.push(Event::ClusterProblem(format!("refused broker {id}: {error}")));
             return Err(error);
         }
+        let has_crashed = broker.features.contains_key(MILLSTREAM_CRASHED);
         if self.is_still_doubted(id) {
             broker.features.insert(MILLSTREAM_CRASHED.to_owned(), (0, 1));
         }
@@ -141,7 +142,7 @@ impl ActiveController {
                 {
                     self.settle_partitions(Some(id));
                 }
-                self.restart_in_disk_quorums(&broker);
+                self.restart_in_disk_quorums(&broker, has_crashed);
                 self.report_missing_disks(&broker);
                 // Use the record's offset as epoch: heartbeats then show if the broker has applied
                 // the record.

@@ -72,6 +72,20 @@ fn a_replica_that_stopped_cleanly_stays_eligible_and_leads_alone() {
 }
 
 #[test]
+fn a_crash_before_a_replica_was_in_sync_does_not_cancel_its_clean_stop() {
+    let (mut bench, id) = ControlBench::with_disk_quorum(3, 2);
+    bench.kill(1);
+    bench.restart(1, true, |_| ());
+    bench.change_disk_quorum(id, &[1, 2, 3], DiskQuorumChange::Keep);
+    assert!(bench.state(id).has_open_disk_quorum());
+    [3, 2, 1].into_iter().for_each(|broker| bench.kill(broker));
+    bench.restart(1, false, |_| ());
+    bench.report(id, 1, committed(100));
+    bench.pass(10, &[1]);
+    assert_eq!((bench.lead(id).0, bench.state(id).is_recovering), (1, false));
+}
+
+#[test]
 fn five_members_need_three_logs() {
     let (mut bench, id) = ControlBench::after_power_cut(5, 2);
     for (broker, end, leader) in [(1, 90, -1), (2, 80, -1), (5, 100, 5)] {
