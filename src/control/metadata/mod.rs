@@ -41,7 +41,9 @@ pub use self::feature::{
     consequence_of_level, known_features, supported_features,
 };
 pub use self::feature::{MILLSTREAM_CRASHED, MILLSTREAM_LOG_REPORTS};
-pub use self::founding::{complete_defaults, with_new_defaults};
+pub use self::founding::{
+    FOUNDED_WITH_DISK_QUORUMS, complete_defaults, with_former_defaults, with_new_defaults,
+};
 pub use self::image::{ApplyError, Image, Topic};
 pub use self::journal::{JournalEntry, SnapshotFault};
 pub use self::kafka::{

@@ -26,6 +26,7 @@ use crate::log::RetentionLimits;
 use crate::metadata::{
     Broker, DirectoryState, IN_SYNC_MIN_SETTING, Image, JournalEntry, MetadataRecord,
     OFFSETS_TOPIC, PartitionState, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, Topic, resource_type,
+    with_former_defaults,
 };
 use crate::prng::Prng;
 use crate::store::{META_PROPERTIES, MetaProperties};
@@ -454,6 +455,7 @@ impl RestorePlan {
         let mut at = self.image.at;
         at.index += 1;
         let image = self.image.apply(&JournalEntry { at, records });
-        image.expect("the topics exist, and have no partitions").without_traces(|_| false)
+        let image = image.expect("the topics exist, and have no partitions");
+        with_former_defaults(image.without_traces(|_| false))
     }
 }

@@ -6,8 +6,8 @@ use crate::config::{WITHHELD_SECRET, asks_for_tiering, broker_setting, is_mirror
 use crate::coordinator::group::Groups;
 use crate::io::{DiskQueue, DiskResult};
 use crate::metadata::{
-    BUCKET_DELETED, FEATURES, IN_SYNC_MIN_SETTING, Image, JournalEntry, LogIndex, MetadataRecord,
-    SCHEMAS_TOPIC, Topic, resource_type,
+    BUCKET_DELETED, FEATURES, FOUNDED_WITH_DISK_QUORUMS, IN_SYNC_MIN_SETTING, Image, JournalEntry,
+    LogIndex, MetadataRecord, SCHEMAS_TOPIC, Topic, resource_type,
 };
 use crate::partition::Partition;
 use crate::partitions::{Answer, Ask, Topics};
@@ -303,9 +303,9 @@ fn is_backed_up(record: &MetadataRecord) -> bool {
         MetadataRecord::Setting {
             resource_type: resource_type::BROKER, resource, name, ..
         } => resource.is_empty() && broker_setting(name).is_some_and(|it| !it.is_sensitive()),
-        // The restored cluster has to remove the folders that still wait.
+        // The restored cluster has to remove the folders that still wait, and keeps its defaults.
         MetadataRecord::Setting { resource_type: resource_type::BUCKET, name, .. } => {
-            name.starts_with(BUCKET_DELETED)
+            name.starts_with(BUCKET_DELETED) || name == FOUNDED_WITH_DISK_QUORUMS
         }
         MetadataRecord::Setting { resource_type: kind, .. } => {
             [resource_type::TOPIC, resource_type::GROUP, resource_type::CLIENT_METRICS]
@@ -318,8 +318,10 @@ fn is_backed_up(record: &MetadataRecord) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{BrokerSettings, Machine, Sources};
-    use crate::metadata::PartitionState;
+    use crate::config::{BrokerSettings, Durability, Machine, Sources};
+    use crate::metadata::{
+        PartitionState, complete_defaults, with_former_defaults, with_new_defaults,
+    };
     use crate::types::{NodeId, PartitionIndex};
 
     #[test]
@@ -347,5 +349,25 @@ mod tests {
         assert_eq!(backup.shapes, [(1, 3), (1, 3)]);
         let restored = empty.apply(&JournalEntry::decode(&backup.entry).unwrap()).unwrap();
         assert_eq!(restored.topic_named("moving").unwrap().settings[IN_SYNC_MIN_SETTING], "2");
+    }
+
+    #[test]
+    fn a_restored_cluster_keeps_its_default_durability() {
+        let machine = Machine { memory_bytes: 1 << 30, cores: 2 };
+        let sources = Sources { file: None, overrides: &[], machine, strict: true };
+        let settings = BrokerSettings::resolve(&sources).unwrap().settings;
+        let empty = Image::new(Uuid::ZERO);
+        for (lost, durability) in [
+            (empty.clone(), Durability::Disk),
+            (with_new_defaults(empty.clone()), Durability::Quorum),
+        ] {
+            let backup = backup_of(&lost, &Topics::default());
+            let restored = empty.apply(&JournalEntry::decode(&backup.entry).unwrap()).unwrap();
+            let founded = with_new_defaults(with_former_defaults(restored));
+            assert_eq!(
+                complete_defaults(&founded, &settings).topic_defaults.durability,
+                durability
+            );
+        }
     }
 }
