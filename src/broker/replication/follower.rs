@@ -1,5 +1,6 @@
 //! Decides how a follower's log changes in reaction to the leader's responses.
 
+use core::ops::Range;
 use core::time::Duration;
 
 use super::{FetchPosition, OffsetLookup};
@@ -7,7 +8,6 @@ use crate::log::LeaderEpochs;
 use crate::partition::Partition;
 use crate::planted::{Bug, planted};
 use crate::record::{BatchHeader, Batches, BatchesEnd, is_producer_reset};
-use crate::store::Settlement;
 use crate::types::{LeaderEpoch, Offset};
 
 /// Largest offset accepted from a leader. Checkpoints can store offsets below twice this value,
@@ -89,14 +89,12 @@ impl<'a> FollowerLog<'a> {
     /// An empty log fetches from `leader_start`, the leader's log start offset, if that is higher.
     /// This matters if `leader_start` lies in the middle of a batch. The empty log then begins at
     /// that batch's base offset, and the leader would reject a fetch from there as out of range.
-    pub fn position(&self, leader_start: Offset, settlement: Settlement) -> FetchPosition {
+    ///
+    /// `durable` is the part that the disk has, unless it has the whole log.
+    pub fn position(&self, leader_start: Offset, durable: Option<Range<Offset>>) -> FetchPosition {
         let last_epoch = self.epochs.latest();
-        let (durable, log_start) = match settlement {
-            Settlement::Pending { durable_start, durable_end, .. }
-                if !planted(Bug::ReportMemoryAsDisk) =>
-            {
-                (Some(durable_end), durable_start)
-            }
+        let (durable, log_start) = match durable {
+            Some(part) if !planted(Bug::ReportMemoryAsDisk) => (Some(part.end), part.start),
             _ => (None, self.start),
         };
         FetchPosition {

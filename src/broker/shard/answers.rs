@@ -391,9 +391,7 @@ impl Shard {
                 }
             }
             Message::AskHost(it) => self.with_coordinators(now, move |host| host.asked(now, it)),
-            Message::Delivery(question) => {
-                self.with_delivery(now, move |host| host.asked(*question))
-            }
+            Message::Delivery(it) => self.with_delivery(now, move |host| host.asked(*it)),
             Message::Balance(message) => self.balance_message(now, from, *message),
             Message::Answer { reply, answer } => self.deliver(now, reply, answer),
             Message::Readable { fetch } => self.look_again(now, fetch),
@@ -422,8 +420,8 @@ impl Shard {
             }
             Message::Replicated => self.with_membership(now, |it, _| it.shard_drained(now)),
             Message::Disks(news) => self.disk_host().take_news(now, *news),
-            Message::Succeeded(successors) => {
-                take_successors(now, &mut self.view, &mut self.service, &successors);
+            Message::Succeeded(all) => {
+                take_successors(now, &mut self.view, &mut self.service, &all);
                 self.uncoordinate_lost(now);
             }
             Message::DirectoryFull { id, is_full } => self.disk_host().count_full(id, is_full),

@@ -149,7 +149,7 @@ def hung_node_names_successors(cluster):
 
     def refusal():
         answer = admin.offer(hung, "events", "more")
-        return answer.current_leader.leader_id in others and answer
+        return answer.current_leader and answer.current_leader.leader_id in others and answer
 
     with disks[hung].stalled():
         answer = cluster.wait("a refusal that names the successor", refusal, 0.01)

@@ -9,7 +9,6 @@ use crate::partition::{Durability, Partition, PartitionSettings};
 use crate::protocol::Call;
 use crate::protocol::messages::fetch::FetchRequest;
 use crate::record::{BatchBuilder, BatchHeader, BatchOptions, HEADER_BYTES, NewRecord};
-use crate::store::Settlement;
 use crate::types::{Now, Timestamp};
 
 fn next_call(fetcher: &mut ReplicaFetcher, millis: u64, overrides: &[&str]) -> Option<Call> {
@@ -277,7 +276,7 @@ fn missing_batches_and_records_show_the_leaders_compaction() {
 fn a_log_start_within_a_batch_is_fetched_by_the_leaders_offset() {
     let (epochs, batch) = (LeaderEpochs::default(), batch(10, 1));
     assert_eq!(log(11, 11, &epochs).appendable(&batch), Err(UnfitBatch::BeginsAt(Offset::new(10))));
-    let position = log(10, 10, &epochs).position(Offset::new(11), Settlement::Settled);
+    let position = log(10, 10, &epochs).position(Offset::new(11), None);
     assert_eq!(position.offset, Offset::new(11));
     assert_eq!(log(10, 10, &epochs).appendable(&batch), Ok(&batch[..]));
 }

@@ -1,6 +1,7 @@
 //! Connects a shard's fetchers to its store.
 
 use core::fmt::Display;
+use core::ops::Range;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
@@ -209,6 +210,13 @@ pub(super) fn error_name(code: i16) -> &'static str {
     ErrorCode::from_code(code).map_or("an unknown error code", ErrorCode::name)
 }
 
+fn durable_part(settlement: Settlement) -> Option<Range<Offset>> {
+    match settlement {
+        Settlement::Pending { durable_start, durable_end, .. } => Some(durable_start..durable_end),
+        Settlement::Settled => None,
+    }
+}
+
 impl FetcherHost<'_> {
     /// Tells the fetcher the new fetch positions of the partitions that received records. Stops at
     /// the first partition whose records are not durable yet, unless its disk is slow or it may fetch
@@ -243,7 +251,7 @@ impl FetcherHost<'_> {
                 self.fetcher.set_step(id, FollowerStep::LookUp(OffsetLookup::LogStart));
                 continue;
             }
-            let position = self.log(slot).position(committed.start, settlement);
+            let position = self.log(slot).position(committed.start, durable_part(settlement));
             let pause = (position.offset < committed.end).then(|| self.pause(id, committed.end));
             let step = match pause.flatten() {
                 Some(pause) => FollowerStep::PauseUntil(now.after(pause.min(THROTTLE_PAUSE_MAX))),
@@ -254,7 +262,7 @@ impl FetcherHost<'_> {
     }
 
     fn position(&self, slot: u32, leader_start: Offset) -> FetchPosition {
-        self.log(slot).position(leader_start, self.service.store().settlement(slot))
+        self.log(slot).position(leader_start, durable_part(self.service.store().settlement(slot)))
     }
 
     /// Tells the fetcher how far the disks have got with the partitions that are ahead of them.
