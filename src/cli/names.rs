@@ -1,6 +1,7 @@
 //! Topic and group arguments, and shell completion of their names.
 
 use core::time::Duration;
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 
 use clap::Args;
@@ -67,7 +68,7 @@ impl TopicsArg {
         cluster: &mut Cluster,
         mut find: impl FnMut(&mut Cluster, &str) -> Result<TopicInfo, CliError>,
     ) -> Result<Vec<TopicInfo>, CliError> {
-        let mut found: Vec<TopicInfo> = Vec::new();
+        let (mut found, mut names) = (Vec::new(), BTreeSet::new());
         for name in self.names() {
             let topics = match pattern(name)? {
                 None => vec![find(cluster, name)?],
@@ -81,11 +82,7 @@ impl TopicsArg {
                 let words = "`millstream topics list` shows those that exist";
                 bail!("no topic matches {name}; {words}");
             }
-            for topic in topics {
-                if found.iter().all(|known| known.name != topic.name) {
-                    found.push(topic);
-                }
-            }
+            found.extend(topics.into_iter().filter(|topic| names.insert(topic.name.clone())));
         }
         Ok(found)
     }

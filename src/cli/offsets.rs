@@ -1,5 +1,7 @@
 //! `millstream offsets`.
 
+use std::collections::BTreeMap;
+
 use clap::{Args, Subcommand};
 use clap_complete::engine::ArgValueCompleter;
 
@@ -14,7 +16,9 @@ use super::question::Consent;
 use super::topics::check_partitions;
 use super::{Bootstrap, CliError, ReportArgs, units};
 use crate::client::groups::delete_offsets;
-use crate::client::{Cluster, OffsetAt, TopicInfo, offsets, share_groups, visibility};
+use crate::client::{
+    Cluster, OffsetAt, TopicInfo, grouped, offsets_of_topics, share_groups, visibility,
+};
 
 /// Show the offsets of topics, and delete offsets that groups have committed
 #[derive(Debug, Args)]
@@ -81,7 +85,7 @@ pub(super) fn run(args: &OffsetsArgs) -> Result<(), CliError> {
         OffsetsAction::List { topics, at, isolation, report } => {
             let mut cluster = isolation.apply(report.bootstrap.cluster()?);
             let mut gaps = Vec::new();
-            let found = match topics.names().next() {
+            let mut found = match topics.names().next() {
                 Some(_) => topics.resolve(&mut cluster, topic)?,
                 None => {
                     let gap = visibility::topic_gap(&mut cluster)?;
@@ -90,15 +94,13 @@ pub(super) fn run(args: &OffsetsArgs) -> Result<(), CliError> {
                 }
             };
             let mut rows = Vec::new();
-            for topic in found {
-                let (name, partitions) = (topic.name.clone(), topic.partitions.len());
-                let own = rows_of(&mut cluster, topic, *at)?;
-                let missing =
-                    units::count(partitions.saturating_sub(own.len()) as u64, "partition");
-                gaps.extend(
-                    (own.len() < partitions)
-                        .then(|| format!("{name} has {missing} without a leader")),
-                );
+            let mut by_topic = rows_by_topic(&mut cluster, &mut found, *at)?;
+            for TopicInfo { name, partitions, .. } in found {
+                let own = by_topic.remove(&name).unwrap_or_default();
+                if let missing @ 1.. = partitions.len().saturating_sub(own.len()) {
+                    let missing = units::count(missing as u64, "partition");
+                    gaps.push(format!("{name} has {missing} without a leader"));
+                }
                 rows.extend(own);
             }
             let none = if gaps.is_empty() { "there are no topics" } else { "no offsets are known" };
@@ -136,27 +138,29 @@ pub(super) fn topic(cluster: &mut Cluster, name: &str) -> Result<TopicInfo, CliE
         .map_err(|error| failure!("{error}; `millstream topics list` shows those that exist"))
 }
 
-fn rows_of(
+fn rows_by_topic(
     cluster: &mut Cluster,
-    mut topic: TopicInfo,
+    topics: &mut [TopicInfo],
     at: Option<From>,
-) -> Result<Vec<Json>, CliError> {
-    let name = topic.name.clone();
-    let indexes: Vec<i32> = topic.partitions.iter().map(|info| info.index).collect();
+) -> Result<BTreeMap<String, Vec<Json>>, CliError> {
+    let all = topics.iter().enumerate();
+    let all =
+        Vec::from_iter(all.flat_map(|(at, it)| it.partitions.iter().map(move |it| (at, it.index))));
     let at = match at {
         None => {
-            let named = indexes.iter().map(|index| (name.clone(), *index));
-            let extents = extents(cluster, named)?;
-            let rows = extents.into_iter().map(|((topic, index), (start, end))| {
-                Json::object([
-                    ("topic", Json::text(topic)),
-                    ("partition", index.into()),
-                    ("start", start.get().into()),
-                    ("end", end.get().into()),
-                    ("offsets", (end.get() - start.get()).into()),
-                ])
-            });
-            return Ok(rows.collect());
+            let named = all.iter().map(|(topic, index)| (topics[*topic].name.clone(), *index));
+            let rows =
+                extents(cluster, named)?.into_iter().map(|((topic, index), (start, end))| {
+                    let row = Json::object([
+                        ("topic", Json::text(&topic)),
+                        ("partition", index.into()),
+                        ("start", start.get().into()),
+                        ("end", end.get().into()),
+                        ("offsets", (end.get() - start.get()).into()),
+                    ]);
+                    (topic, row)
+                });
+            return Ok(grouped(rows));
         }
         Some(From::Beginning) => OffsetAt::Start,
         Some(From::End) => OffsetAt::End,
@@ -165,13 +169,14 @@ fn rows_of(
             bail!("--at takes a time such as 2026-01-31T12:00:00Z, beginning or end");
         }
     };
-    let found = offsets(cluster, &mut topic, &indexes, at, cluster.patience())?;
-    let rows = found.into_iter().map(|(index, offset)| {
-        Json::object([
-            ("topic", Json::text(&name)),
+    let found = offsets_of_topics(cluster, topics, &all, at, cluster.patience())?;
+    Ok(grouped(found.into_iter().map(|((topic, index), offset)| {
+        let name = &topics[topic].name;
+        let row = Json::object([
+            ("topic", Json::text(name)),
             ("partition", index.into()),
             ("offset", offset.get().into()),
-        ])
-    });
-    Ok(rows.collect())
+        ]);
+        (name.clone(), row)
+    })))
 }

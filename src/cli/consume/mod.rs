@@ -19,8 +19,8 @@ use super::signals::Signals;
 use super::topics::check_partitions;
 use super::{Bootstrap, CliError};
 use crate::client::{
-    ClientError, Cluster, Fetcher, Flow, Member, OffsetAt, Patience, Progress, Span, TopicInfo,
-    groups, offsets, share_groups,
+    ClientError, Cluster, Fetcher, Flow, IndexedPartition, Member, OffsetAt, Patience, Progress,
+    Span, TopicInfo, grouped, groups, offsets, offsets_of_topics, share_groups,
 };
 use crate::load::AcknowledgeType;
 use crate::record::Record;
@@ -235,10 +235,7 @@ fn consume(
     let mut topics = args.topics.required()?.resolve(&mut cluster, |cluster, name| {
         Ok(cluster.await_topic(name, false, cluster.patience())?)
     })?;
-    let mut spans = Vec::new();
-    for (at, topic) in topics.iter_mut().enumerate() {
-        spans.extend(spans_of(args, &mut cluster, at, topic)?);
-    }
+    let spans = spans_of(args, &mut cluster, &mut topics)?;
     if args.max == Some(0) {
         return Ok(());
     }
@@ -349,13 +346,15 @@ fn print_all(
 fn spans_of(
     args: &ConsumeArgs,
     cluster: &mut Cluster,
-    at: usize,
-    topic: &mut TopicInfo,
+    topics: &mut [TopicInfo],
 ) -> Result<Vec<Span>, CliError> {
-    check_partitions(&topic.name, topic.partitions.len(), args.partition.as_slice())?;
-    let all = || topic.partitions.iter().map(|info| info.index).collect();
-    let partitions = args.partition.map_or_else(all, |partition| vec![partition]);
-    let mut find = |place| offsets(cluster, topic, &partitions, place, cluster.patience());
+    let mut partitions = Vec::new();
+    for (at, topic) in topics.iter().enumerate() {
+        check_partitions(&topic.name, topic.partitions.len(), args.partition.as_slice())?;
+        let all = topic.partitions.iter().map(|info| (at, info.index));
+        partitions.extend(all.filter(|(_, index)| args.partition.is_none_or(|it| it == *index)));
+    }
+    let mut find = |at| offsets_of_topics(cluster, topics, &partitions, at, cluster.patience());
     let ends = find(OffsetAt::End)?;
     let begins = match args.from.unwrap_or(From::Beginning) {
         From::Beginning => find(OffsetAt::Start)?,
@@ -364,21 +363,23 @@ fn spans_of(
         From::Last(count) => {
             let before = |end: &Offset| Offset::new(end.get().saturating_sub(count));
             let places = ends.iter().map(|(partition, end)| (*partition, before(end))).collect();
-            let starts = starts_for(cluster, topic, &places)?;
+            let starts = starts_for(cluster, topics, &places)?;
             starts.into_iter().map(|(it, start)| (it, places[&it].max(start))).collect()
         }
         From::Offset(offset) => {
             let starts =
-                starts_for(cluster, topic, &ends.keys().map(|it| (*it, offset)).collect())?;
-            if let [partition] = partitions[..] {
-                complain(offset, starts[&partition], ends[&partition]);
+                starts_for(cluster, topics, &ends.keys().map(|it| (*it, offset)).collect())?;
+            for of_topic in partitions.chunk_by(|one, other| one.0 == other.0) {
+                if let [partition] = of_topic {
+                    complain(offset, starts[partition], ends[partition]);
+                }
             }
             starts.into_iter().map(|(it, start)| (it, offset.max(start).min(ends[&it]))).collect()
         }
     };
-    let span = |partition: &i32| Span {
-        topic: at,
-        partition: *partition,
+    let span = |partition: &IndexedPartition| Span {
+        topic: partition.0,
+        partition: partition.1,
         position: begins[partition],
         end: (!args.follow).then(|| ends[partition]),
     };
@@ -392,9 +393,27 @@ fn complain(offset: Offset, start: Offset, end: Offset) {
     }
 }
 
-/// The log start offsets with which to bound these places. While a tiered topic's bucket is away, the
-/// local ones do for places in the local log.
+/// The log start offsets with which to bound these places.
 fn starts_for(
+    cluster: &mut Cluster,
+    topics: &mut [TopicInfo],
+    places: &BTreeMap<IndexedPartition, Offset>,
+) -> Result<BTreeMap<IndexedPartition, Offset>, ClientError> {
+    let (partitions, once) =
+        (Vec::from_iter(places.keys().copied()), Patience::new(Duration::ZERO));
+    if let Ok(starts) = offsets_of_topics(cluster, topics, &partitions, OffsetAt::Start, once) {
+        return Ok(starts);
+    }
+    let mut starts = BTreeMap::new();
+    for (at, places) in grouped(places.iter().map(|((at, index), place)| (*at, (*index, *place)))) {
+        let own = any_starts_for(cluster, &mut topics[at], &places.into_iter().collect())?;
+        starts.extend(own.into_iter().map(|(index, start)| ((at, index), start)));
+    }
+    Ok(starts)
+}
+
+/// While a tiered topic's bucket is away, the local start offsets do for places in the local log.
+fn any_starts_for(
     cluster: &mut Cluster,
     topic: &mut TopicInfo,
     places: &BTreeMap<i32, Offset>,

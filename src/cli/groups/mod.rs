@@ -123,8 +123,8 @@ pub(super) fn run(args: &GroupsArgs) -> Result<(), CliError> {
             };
             let gap = if *all_groups { visibility::group_gap(&mut cluster)? } else { None };
             let mut leaders = Leaders::new(bootstrap, admin.as_deref());
-            let standings = ids.iter().map(|id| Standing::of(&mut cluster, id, &mut leaders));
-            let standings = standings.collect::<Result<Vec<_>, _>>()?;
+            let ids = Vec::from_iter(ids.iter().map(String::as_str));
+            let standings = Standing::all(&mut cluster, &ids, &mut leaders)?;
             let printed = show(&standings, !all_groups && ids.len() == 1, *members, *json);
             unless_incomplete(gap.map(|gap| format!("groups may be missing, since {gap}")), printed)
         }
@@ -145,14 +145,19 @@ pub(super) fn run(args: &GroupsArgs) -> Result<(), CliError> {
 
 /// Appends a suggested remedy to the errors that have one.
 pub(super) fn with_remedy(group: &str, error: ClientError) -> CliError {
+    match error.code() {
+        Some(ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId) => failure!(
+            "{error}; stop its consumers first: `millstream groups describe {group} --members` \
+             shows them"
+        ),
+        _ => with_lookup_remedy(error),
+    }
+}
+
+/// The same for requests that change nothing.
+fn with_lookup_remedy(error: ClientError) -> CliError {
     let remedy = match error.code() {
         Some(ErrorCode::GroupIdNotFound) => "; `millstream groups list` shows those that exist",
-        Some(ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId) => {
-            return failure!(
-                "{error}; stop its consumers first: `millstream groups describe {group} --members` \
-                 shows them"
-            );
-        }
         Some(ErrorCode::CoordinatorNotAvailable) => {
             "; is a broker down, or are there fewer than offsets.topic.replication.factor?"
         }
@@ -235,14 +240,15 @@ fn without_unknown_figures(mut rows: Vec<Vec<(String, Json)>>) -> Vec<Json> {
 /// and then fails.
 fn show_all(
     cluster: &mut Cluster,
-    mut leaders: Option<Leaders<'_>>,
+    leaders: Option<Leaders<'_>>,
     json: bool,
 ) -> Result<(), CliError> {
     let (groups, gap) = match list_available(cluster) {
         (groups, Some(error)) if groups.is_empty() => return Err(error.into()),
         listed => listed,
     };
-    let mut progress = Progress::new();
+    let ids = Vec::from_iter(groups.iter().map(|group| group.id.as_str()));
+    let standings = leaders.map(|mut it| Standing::all(cluster, &ids, &mut it)).transpose()?;
     let (mut rows, mut warnings) = (Vec::new(), Vec::new());
     let mut gaps = Vec::from_iter(gap.map(|error| {
         format!("groups may be missing: {error}; `millstream cluster doctor` finds offline disks")
@@ -254,9 +260,7 @@ fn show_all(
             ("type".to_owned(), Json::text(&group.kind)),
             ("protocol".to_owned(), Json::text(&group.protocol_type)),
         ];
-        if let Some(leaders) = &mut leaders {
-            progress.show("reading groups", at, groups.len());
-            let standing = Standing::of(cluster, &group.id, leaders)?;
+        if let Some(standing) = standings.as_ref().map(|all| &all[at]) {
             warnings.extend(standing.warnings());
             gaps.extend(standing.lag_gap(cluster));
             let (records, age_nanos) = standing.lag();
@@ -268,7 +272,6 @@ fn show_all(
         }
         rows.push(Json::Object(row));
     }
-    drop(progress);
     let printed =
         print_rows(rows, json, "there are no groups yet: consumers create them by joining");
     warnings.iter().for_each(|warning| eprintln!("millstream: {warning}"));

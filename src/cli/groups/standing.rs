@@ -2,12 +2,12 @@
 
 use super::leaders::Leaders;
 use super::queue::Queue;
-use super::with_remedy;
+use super::with_lookup_remedy;
 use crate::cli::CliError;
 use crate::cli::json::Json;
 use crate::cli::output::Progress;
 use crate::client::Cluster;
-use crate::client::groups::{Group, committed, describe};
+use crate::client::groups::{Group, committed_by_group, describe_all};
 use crate::insight::positions::Position;
 use crate::protocol::ErrorCode;
 use crate::types::Offset;
@@ -23,30 +23,39 @@ pub(super) struct Standing {
 }
 
 impl Standing {
-    /// Queries the group's coordinator and the leaders of its partitions.
+    /// Queries the groups' coordinators and the leaders of their partitions.
     ///
     /// # Errors
     ///
-    /// Fails if the group does not exist or a broker does not respond.
-    pub(super) fn of(
+    /// Fails if a group does not exist or a broker does not respond.
+    pub(super) fn all(
         cluster: &mut Cluster,
-        id: &str,
+        ids: &[&str],
         leaders: &mut Leaders<'_>,
-    ) -> Result<Self, CliError> {
-        let group = describe(cluster, id).map_err(|error| with_remedy(id, error))?;
-        if group.is_share {
-            let queues = Queue::all(cluster, id, &group, leaders)?;
-            return Ok(Self { id: id.to_owned(), group, positions: Vec::new(), queues });
-        }
-        let committed = committed(cluster, id).map_err(|error| with_remedy(id, error))?;
-        if group.state == "Dead" && committed.is_empty() {
+    ) -> Result<Vec<Self>, CliError> {
+        let groups = describe_all(cluster, ids).map_err(with_lookup_remedy)?;
+        let consuming = Vec::from_iter(ids.iter().copied().filter(|id| !groups[*id].is_share));
+        let committed = committed_by_group(cluster, &consuming).map_err(with_lookup_remedy)?;
+        let is_unknown = |id: &&&str| groups[**id].state == "Dead" && committed[**id].is_empty();
+        if let Some(id) = consuming.iter().find(is_unknown) {
             let words = "`millstream groups list` shows those that exist";
             bail!("there is no group {id}; {words}");
         }
         let mut progress = Progress::new();
         let mut show = |done, all| progress.show("reading topics", done, all);
-        let positions = Position::all(cluster, &group, &committed, usize::MAX, &mut show)?;
-        Ok(Self { id: id.to_owned(), group, positions, queues: Vec::new() })
+        let consuming = Vec::from_iter(consuming.iter().map(|id| (&groups[*id], &committed[*id])));
+        let positions = Position::of_groups(cluster, &consuming, usize::MAX, &mut show)?;
+        let (mut positions, mut standings) = (positions.into_iter(), Vec::new());
+        for (at, id) in ids.iter().enumerate() {
+            progress.show("reading groups", at, ids.len());
+            let group = groups[*id].clone();
+            let (positions, queues) = match group.is_share {
+                true => (Vec::new(), Queue::all(cluster, id, &group, leaders)?),
+                false => (positions.next().expect("one for each such group"), Vec::new()),
+            };
+            standings.push(Self { id: (*id).to_owned(), group, positions, queues });
+        }
+        Ok(standings)
     }
 
     /// Returns the total lag and the age in nanoseconds of the oldest unread record. Both are

@@ -77,8 +77,8 @@ pub(super) fn ask(own: &Address, question: &RemoteQuestion<'_>, limit: Duration)
     for (topic, (partition, offset)) in committed.take_while(|_| patience.left().is_some()) {
         let extent = logs.extents.get(&(topic.name.clone(), partition));
         let Some((_, start, _)) = extent.filter(|(_, _, end)| offset < *end) else { continue };
-        let Ok(found) = timestamps(&mut cluster, topic, [(partition.get(), offset.max(*start))])
-        else {
+        let unread = [((0, partition.get()), offset.max(*start))];
+        let Ok(found) = timestamps(&mut cluster, core::slice::from_ref(topic), unread) else {
             break;
         };
         let record = (TopicPartition { topic: topic.id, partition }, offset);

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::client::groups::{Group, NamedPartition};
-use crate::client::{ClientError, Cluster, OffsetAt, grouped, offsets, timestamps};
+use crate::client::{
+    ClientError, Cluster, OffsetAt, TOPICS_PER_REQUEST, grouped, offsets_of_topics, timestamps,
+};
 use crate::protocol::ErrorCode;
 use crate::types::{ColdSort as _, Offset};
 
@@ -31,26 +33,45 @@ impl Position {
         ages_max: usize,
         progress: &mut dyn FnMut(usize, usize),
     ) -> Result<Vec<Self>, ClientError> {
-        let assigned = group.members.iter().flat_map(|member| member.partitions.iter().cloned());
-        let partitions: BTreeSet<NamedPartition> =
-            committed.keys().cloned().chain(assigned).collect();
-        let extents = extents(cluster, partitions.iter().cloned(), progress)?;
-        let position = |partition: NamedPartition| Self {
-            committed: committed.get(&partition).copied(),
-            extent: extents.get(&partition).copied(),
-            age_nanos: None,
-            partition,
-        };
-        let mut positions: Vec<Self> = partitions.into_iter().map(position).collect();
+        Ok(Self::of_groups(cluster, &[(group, committed)], ages_max, progress)?.remove(0))
+    }
+
+    /// Like [`Self::all`], for many groups. A partition that several of them read is asked about once.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a broker does not respond.
+    pub fn of_groups(
+        cluster: &mut Cluster,
+        groups: &[(&Group, &BTreeMap<NamedPartition, Offset>)],
+        ages_max: usize,
+        progress: &mut dyn FnMut(usize, usize),
+    ) -> Result<Vec<Vec<Self>>, ClientError> {
+        let (mut positions, mut counts) = (Vec::new(), Vec::new());
+        for (group, committed) in groups {
+            let assigned = group.members.iter().flat_map(|member| &member.partitions);
+            let partitions: BTreeSet<&NamedPartition> = committed.keys().chain(assigned).collect();
+            counts.push(partitions.len());
+            positions.extend(partitions.into_iter().map(|partition| Self {
+                partition: partition.clone(),
+                committed: committed.get(partition).copied(),
+                extent: None,
+                age_nanos: None,
+            }));
+        }
+        let extents = extents(cluster, positions.iter().map(|it| it.partition.clone()), progress)?;
+        positions.iter_mut().for_each(|it| it.extent = extents.get(&it.partition).copied());
         pass_open_transactions(cluster, &mut positions)?;
         let mut by_lag: Vec<&Self> = positions.iter().collect();
         by_lag.cold_sort_by_key(|it| core::cmp::Reverse(it.lag()));
-        let ages = ages(cluster, by_lag.into_iter().filter_map(Self::first_unread).take(ages_max))?;
+        let unread = by_lag.into_iter().filter_map(Self::first_unread);
+        let ages = ages_by_offset(cluster, unread.take(ages_max))?;
         for position in &mut positions {
-            let is_at_end = position.lag() == Some(0);
-            position.age_nanos = ages.get(&position.partition).copied().or(is_at_end.then_some(0));
+            let age = position.first_unread().and_then(|it| ages.get(&it).copied());
+            position.age_nanos = age.or((position.lag() == Some(0)).then_some(0));
         }
-        Ok(positions)
+        let mut positions = positions.into_iter();
+        Ok(counts.into_iter().map(|count| positions.by_ref().take(count).collect()).collect())
     }
 
     /// Returns the number of unread records. The lag is negative if the committed offset is beyond
@@ -82,21 +103,23 @@ pub fn extents(
     for (topic, index) in partitions {
         topics.entry(topic).or_default().insert(index);
     }
-    let count = topics.len();
+    let names = Vec::from_iter(topics.keys().map(String::as_str));
     let mut extents = BTreeMap::new();
-    for (at, (name, wanted)) in topics.into_iter().enumerate() {
-        progress(at, count);
-        let mut topic = match cluster.topic(&name, false) {
-            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => continue,
-            other => other?,
-        };
-        let led = topic.partitions.iter().filter(|info| info.leader >= 0).map(|info| info.index);
-        let led: Vec<i32> = led.filter(|index| wanted.contains(index)).collect();
-        let mut at = |at| offsets(cluster, &mut topic, &led, at, cluster.patience());
+    for (at, some) in names.chunks(TOPICS_PER_REQUEST).enumerate() {
+        progress(at * TOPICS_PER_REQUEST, names.len());
+        let is_deleted = |it: &ClientError| it.code() == Some(ErrorCode::UnknownTopicOrPartition);
+        let found = cluster.topics_named(some)?.into_iter();
+        let found = found.filter(|it| !it.as_ref().is_err_and(is_deleted));
+        let mut found = found.collect::<Result<Vec<_>, _>>()?;
+        let led = Vec::from_iter(found.iter().enumerate().flat_map(|(at, topic)| {
+            let led = topics[&topic.name].iter().filter(|index| topic.leader(**index) >= 0);
+            led.map(move |index| (at, *index))
+        }));
+        let mut at = |at| offsets_of_topics(cluster, &mut found, &led, at, cluster.patience());
         let (starts, ends) = (at(OffsetAt::Start)?, at(OffsetAt::End)?);
-        for (index, start) in starts {
-            let end = ends.get(&index).copied().unwrap_or(start);
-            extents.insert((name.clone(), index), (start, end));
+        for ((topic, index), start) in starts {
+            let end = ends.get(&(topic, index)).copied().unwrap_or(start);
+            extents.insert((found[topic].name.clone(), index), (start, end));
         }
     }
     Ok(extents)
@@ -116,7 +139,7 @@ fn pass_open_transactions(
     cluster.set_read_committed(false);
     let beyond = positions.iter().filter(|it| it.lag().is_some_and(|lag| lag < 0));
     let whole = extents(&mut cluster, beyond.map(|it| it.partition.clone()), &mut |_, _| ())?;
-    for position in positions {
+    for position in positions.iter_mut().filter(|it| it.lag().is_some_and(|lag| lag < 0)) {
         if let Some((&(start, end), committed)) =
             whole.get(&position.partition).zip(position.committed)
         {
@@ -126,7 +149,7 @@ fn pass_open_transactions(
     Ok(())
 }
 
-/// Returns the ages of the records at these offsets, in nanoseconds.
+/// Returns the age of the record at one offset of each partition, in nanoseconds.
 ///
 /// # Errors
 ///
@@ -135,19 +158,27 @@ pub fn ages(
     cluster: &mut Cluster,
     records: impl Iterator<Item = (NamedPartition, Offset)>,
 ) -> Result<BTreeMap<NamedPartition, u64>, ClientError> {
-    let topics = grouped(records.into_iter().map(|((topic, index), at)| (topic, (index, at))));
+    let ages = ages_by_offset(cluster, records)?.into_iter();
+    Ok(ages.map(|((partition, _), age)| (partition, age)).collect())
+}
+
+fn ages_by_offset(
+    cluster: &mut Cluster,
+    records: impl Iterator<Item = (NamedPartition, Offset)>,
+) -> Result<BTreeMap<(NamedPartition, Offset), u64>, ClientError> {
+    let wanted = grouped(records.map(|((topic, index), at)| (topic, (index, at))));
+    let topics = cluster.topics_named(&Vec::from_iter(wanted.keys().map(String::as_str)))?;
+    let topics = topics.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let records = wanted.values().enumerate().flat_map(|(topic, records)| {
+        records.iter().map(move |(index, offset)| ((topic, *index), *offset))
+    });
     let now = super::timestamp::now().get().unsigned_abs();
-    let mut ages = BTreeMap::new();
-    for (name, positions) in topics {
-        let topic = cluster.topic(&name, false)?;
-        let written = timestamps(cluster, &topic, positions)?;
-        ages.extend(written.into_iter().filter_map(|(index, timestamp)| {
-            let written = u64::try_from(timestamp.get()).ok()?;
-            let age = now.saturating_sub(written).saturating_mul(1_000_000);
-            Some(((name.clone(), index), age))
-        }));
-    }
-    Ok(ages)
+    let written = timestamps(cluster, &topics, records)?.into_iter();
+    let ages = written.filter_map(|(((topic, index), offset), timestamp)| {
+        let age = now.saturating_sub(u64::try_from(timestamp.get()).ok()?);
+        Some((((topics[topic].name.clone(), index), offset), age.saturating_mul(1_000_000)))
+    });
+    Ok(ages.collect())
 }
 
 #[cfg(test)]

@@ -33,6 +33,13 @@ const AVOIDED_FOR: Duration = Duration::from_secs(10);
 /// Time limit of the check for silent brokers.
 const SILENCE_TIMEOUT: Duration = Duration::from_millis(1500);
 
+/// Limits on one request about many things. A broker may refuse more names.
+pub const TOPICS_PER_REQUEST: usize = 1000;
+pub(super) const PARTITIONS_PER_REQUEST: usize = 4096;
+
+/// The place of a topic in a list of topics, and the index of one of its partitions.
+pub type IndexedPartition = (usize, i32);
+
 /// A topic's metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TopicInfo {
@@ -60,10 +67,14 @@ pub struct PartitionInfo {
 }
 
 impl TopicInfo {
+    pub(super) fn partition(&self, index: i32) -> Option<&PartitionInfo> {
+        let at = self.partitions.binary_search_by_key(&index, |info| info.index).ok()?;
+        Some(&self.partitions[at])
+    }
+
     /// Returns the partition's leader, or -1 if it has none.
     pub fn leader(&self, partition: i32) -> i32 {
-        let found = self.partitions.iter().find(|info| info.index == partition);
-        found.map_or(-1, |info| info.leader)
+        self.partition(partition).map_or(-1, |info| info.leader)
     }
 
     /// Replaces this metadata with `reported`, but keeps partitions for which `reported` has an
@@ -101,6 +112,7 @@ impl TopicInfo {
     }
 }
 
+type TopicLookup = Result<TopicInfo, ClientError>;
 type Identity = (Option<String>, i32, BTreeMap<i32, String>);
 
 /// A client's view of a cluster, discovered from bootstrap addresses.
@@ -321,19 +333,38 @@ impl Cluster {
     ///
     /// Fails if the topic does not exist or no broker responds.
     pub fn topic(&mut self, name: &str, create: bool) -> Result<TopicInfo, ClientError> {
-        let topics = [MetadataRequestTopic { topic_id: Uuid::ZERO, name: Some(name) }];
-        let answer = self.metadata(Some(&topics), create)?;
+        self.look_up(&[name], create)?.remove(0)
+    }
+
+    /// Describes topics in the order of `names`. One that does not exist has an error of its own.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no broker responds.
+    pub fn topics_named(&mut self, names: &[&str]) -> Result<Vec<TopicLookup>, ClientError> {
+        let mut topics = Vec::new();
+        for some in names.chunks(TOPICS_PER_REQUEST) {
+            topics.extend(self.look_up(some, false)?);
+        }
+        Ok(topics)
+    }
+
+    fn look_up(&mut self, names: &[&str], create: bool) -> Result<Vec<TopicLookup>, ClientError> {
+        let named = |name| MetadataRequestTopic { topic_id: Uuid::ZERO, name: Some(name) };
+        let answer =
+            self.metadata(Some(&Vec::from_iter(names.iter().copied().map(named))), create)?;
         let response: MetadataResponse<'_> = answer.decode()?;
-        let found = response.topics.iter().find(|topic| topic.name == Some(name));
-        let refused = |code| answer.refused(format!("topic {name}"), code, None);
-        let topic = found.ok_or_else(|| refused(ErrorCode::UnknownTopicOrPartition.code()))?;
-        if topic.error_code != 0 {
-            return Err(refused(topic.error_code));
-        }
-        if topic.partitions.is_empty() {
-            return Err(refused(ErrorCode::LeaderNotAvailable.code()));
-        }
-        Ok(TopicInfo::of(&topic))
+        let found: BTreeMap<_, _> = response.topics.iter().map(|it| (it.name, it)).collect_tree();
+        let described = |name: &&str| {
+            let code = match found.get(&Some(*name)) {
+                None => ErrorCode::UnknownTopicOrPartition.code(),
+                Some(topic) if topic.error_code != 0 => topic.error_code,
+                Some(topic) if topic.partitions.is_empty() => ErrorCode::LeaderNotAvailable.code(),
+                Some(topic) => return Ok(TopicInfo::of(topic)),
+            };
+            Err(answer.refused(format!("topic {name}"), code, None))
+        };
+        Ok(names.iter().map(described).collect())
     }
 
     /// Describes all topics, sorted by name.
@@ -430,9 +461,17 @@ impl Cluster {
     /// Refreshes a topic's leaders. A failed refresh is ignored: the caller's next request will
     /// fail too and report the cause.
     pub(super) fn refresh(&mut self, topic: &mut TopicInfo) {
+        self.refresh_all(core::slice::from_mut(topic));
+    }
+
+    /// Like [`Self::refresh`], for many topics.
+    pub(super) fn refresh_all(&mut self, topics: &mut [TopicInfo]) {
         self.ask_elsewhere();
-        if let Ok(reported) = self.topic(&topic.name, false) {
-            topic.update(reported);
+        let reported = self.topics_named(&Vec::from_iter(topics.iter().map(|it| &*it.name)));
+        for (topic, reported) in topics.iter_mut().zip(reported.into_iter().flatten()) {
+            if let Ok(reported) = reported {
+                topic.update(reported);
+            }
         }
     }
 

@@ -19,6 +19,8 @@ use crate::types::{ColdSort as _, CollectTree as _};
 const SET: i8 = 0;
 /// The IncrementalAlterConfigs operation that removes a value, restoring the inherited one.
 const DELETE: i8 = 1;
+/// Limit on one request. The settings of a topic take about 20 KB with their documentation.
+const DESCRIBED_TOPICS_MAX: usize = 100;
 
 /// A resource that has settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -118,18 +120,44 @@ impl Setting {
 ///
 /// Fails if the resource does not exist or no broker responds.
 pub fn describe(cluster: &mut Cluster, resource: &Resource) -> Result<Vec<Setting>, ClientError> {
-    let name = resource.name();
-    let resources = [DescribeConfigsResource {
+    let mut all = describe_alike(cluster, core::slice::from_ref(resource))?;
+    Ok(all.pop_first().unwrap_or_default().1)
+}
+
+/// Like [`describe`], for many topics.
+///
+/// # Errors
+///
+/// Fails if a topic does not exist or no broker responds.
+pub fn describe_topics(
+    cluster: &mut Cluster,
+    names: &[&str],
+) -> Result<BTreeMap<String, Vec<Setting>>, ClientError> {
+    let mut all = BTreeMap::new();
+    for some in names.chunks(DESCRIBED_TOPICS_MAX) {
+        let resources = Vec::from_iter(some.iter().map(|it| Resource::Topic((*it).to_owned())));
+        all.extend(describe_alike(cluster, &resources)?);
+    }
+    Ok(all)
+}
+
+/// Describes one broker, or any resources of another kind.
+fn describe_alike(
+    cluster: &mut Cluster,
+    resources: &[Resource],
+) -> Result<BTreeMap<String, Vec<Setting>>, ClientError> {
+    let named: BTreeMap<_, _> = resources.iter().map(|it| (it.name(), it)).collect_tree();
+    let asked = Vec::from_iter(named.iter().map(|(name, resource)| DescribeConfigsResource {
         resource_type: resource.kind(),
-        resource_name: &name,
+        resource_name: name,
         configuration_keys: None,
-    }];
+    }));
     let request = DescribeConfigsRequest {
-        resources: Array::new(&resources),
+        resources: Array::new(&asked),
         include_synonyms: false,
         include_documentation: true,
     };
-    let answer = match resource {
+    let answer = match &resources[0] {
         // Only the broker itself knows the values from its configuration file.
         Resource::Broker(node) => {
             let address = address_of(cluster, *node)?;
@@ -138,11 +166,12 @@ pub fn describe(cluster: &mut Cluster, resource: &Resource) -> Result<Vec<Settin
         _ => cluster.ask_any(&request)?,
     };
     let response: DescribeConfigsResponse<'_> = answer.decode()?;
-    let mut settings = Vec::new();
+    let mut all = BTreeMap::new();
     for result in response.results {
+        let Some(resource) = named.get(result.resource_name) else { continue };
         let what = || format!("could not read the settings of {resource}");
         answer.check_all([(result.error_code, result.error_message)], what)?;
-        settings.extend(result.configs.iter().map(|config| Setting {
+        let mut settings = Vec::from_iter(result.configs.iter().map(|config| Setting {
             name: config.name.to_owned(),
             value: config.value.map(str::to_owned),
             source: config.config_source,
@@ -150,9 +179,10 @@ pub fn describe(cluster: &mut Cluster, resource: &Resource) -> Result<Vec<Settin
             is_sensitive: config.is_sensitive,
             no_effect: config.documentation.and_then(|it| Some(it.split_once(NO_EFFECT)?.1.into())),
         }));
+        settings.cold_sort_by(|one, other| one.name.cmp(&other.name));
+        all.insert(result.resource_name.to_owned(), settings);
     }
-    settings.cold_sort_by(|one, other| one.name.cmp(&other.name));
-    Ok(settings)
+    Ok(all)
 }
 
 /// Returns the value of one setting for each of these topics that still exists.

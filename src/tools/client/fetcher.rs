@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 
 use super::connection::Pending;
 use super::read_history::ReadHistory;
-use super::{Answer, ClientError, Cluster, OffsetAt, Patience, TopicInfo, grouped, offsets};
+use super::{
+    Answer, ClientError, Cluster, IndexedPartition, OffsetAt, Patience, TopicInfo, grouped, offsets,
+};
 use crate::load::AbortedFilter;
 use crate::protocol::messages::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData,
@@ -14,7 +16,7 @@ use crate::protocol::{ApiKey, Array, ErrorCode};
 use crate::record::{
     Batch, BatchHeader, Batches, BatchesEnd, DecompressError, HeaderError, Record, SectionError,
 };
-use crate::types::{Offset, Timestamp, Uuid};
+use crate::types::{CollectTree as _, Offset, Uuid};
 
 const RESPONSE_BYTES_MAX: i32 = 52 << 20;
 const PARTITION_BYTES_MAX: i32 = 8 << 20;
@@ -26,13 +28,6 @@ const SHARED_WAIT_MAX: Duration = Duration::from_millis(100);
 const BUSY_WAIT_MAX: Duration = Duration::from_millis(10);
 const LAST_VERSION_WITH_NAMES: i16 = 12;
 const FIRST_VERSION_WITH_LAST_EPOCH: i16 = 12;
-/// Byte limits of the successive fetches in a search for the first data record after an offset,
-/// skipping transaction markers and aborted records.
-const SEARCH_FETCH_BYTES: [i32; 8] =
-    [1, 4 << 10, 64 << 10, 1 << 20, 8 << 20, 8 << 20, 8 << 20, 8 << 20];
-/// Placeholder timestamp for an offset with no readable record after it yet. It lies in the far
-/// future, so the computed record age is zero.
-const NOT_WRITTEN_YET: Timestamp = Timestamp::new(i64::MAX);
 
 /// Bounds the memory of a [`Fetcher`]. A first batch that exceeds the first two is still returned.
 #[derive(Clone, Copy, Debug)]
@@ -45,7 +40,7 @@ pub struct FetchLimits {
 }
 
 impl FetchLimits {
-    fn of_response(bytes: i32) -> Self {
+    pub(super) fn of_response(bytes: i32) -> Self {
         Self {
             response_bytes: bytes,
             partition_bytes: bytes.min(PARTITION_BYTES_MAX),
@@ -90,7 +85,7 @@ pub enum Progress {
 }
 
 /// The history of each partition, by the index of its topic and its own.
-type ReadHistories = BTreeMap<(usize, i32), ReadHistory>;
+pub(super) type ReadHistories = BTreeMap<IndexedPartition, ReadHistory>;
 
 /// Reads partitions of topics.
 ///
@@ -102,6 +97,8 @@ pub struct Fetcher {
     cluster: Cluster,
     topics: Vec<TopicInfo>,
     spans: Vec<Span>,
+    /// The place of each partition in `spans`, during a poll.
+    places: BTreeMap<IndexedPartition, usize>,
     patience: Patience,
     warnings: Vec<String>,
     limits: FetchLimits,
@@ -128,6 +125,7 @@ impl Fetcher {
             topic_ids: topics.iter().map(|topic| topic.id).collect(),
             topics,
             spans,
+            places: BTreeMap::new(),
             patience: Patience::new(timeout),
             warnings: Vec::new(),
             limits: FetchLimits::of_response(RESPONSE_BYTES_MAX),
@@ -224,6 +222,7 @@ impl Fetcher {
         }
         // Rotate the order, because the first partition gets the most room in a response.
         self.spans.rotate_left(1);
+        self.places = self.spans.iter().map(|it| (it.topic, it.partition)).zip(0..).collect_tree();
         let wait = match self.spans.iter().any(|span| self.awaits_check(span)) {
             true => Duration::ZERO,
             false => wait_among(by_leader.len(), self.is_busy, wait),
@@ -254,7 +253,7 @@ impl Fetcher {
         }
         if let Some(error) = failure {
             self.patience.after(error)?;
-            self.topics.iter_mut().for_each(|topic| self.cluster.refresh(topic));
+            self.cluster.refresh_all(&mut self.topics);
         }
         Ok(Progress::Going)
     }
@@ -279,16 +278,10 @@ impl Fetcher {
         let what = || format!("could not fetch from broker {leader}");
         answer.check(response.error_code, what)?;
         let mut failure = None;
-        let topics = response.responses.iter();
-        for (of, partition) in topics.flat_map(|of| of.partitions.iter().map(move |it| (of, it))) {
+        for (topic, partition) in answered(&response, self.topics.iter().enumerate()) {
             if *flow == Flow::Enough {
                 break;
             }
-            let is_it = |topic: &TopicInfo| match of.topic_id {
-                Uuid::ZERO => topic.name == of.topic,
-                id => topic.id == id,
-            };
-            let Some(topic) = self.topics.iter().position(is_it) else { continue };
             let index = partition.partition_index;
             match ErrorCode::from_code(partition.error_code) {
                 Some(ErrorCode::None) if partition.diverging_epoch.end_offset >= 0 => {
@@ -319,7 +312,9 @@ impl Fetcher {
     ) -> Result<Flow, ClientError> {
         let index = data.partition_index;
         let name = &self.topics[topic].name;
-        let Some(span) = find(&mut self.spans, topic, index) else { return Ok(Flow::More) };
+        let Some(span) = find(&mut self.spans, &self.places, (topic, index)) else {
+            return Ok(Flow::More);
+        };
         let bytes = data.records.map_or(&[][..], |records| records.bytes());
         let mut batches = Batches::new(bytes);
         let mut scratch = Vec::new();
@@ -360,7 +355,8 @@ impl Fetcher {
     /// truncated away, since the fetcher would wait for it forever.
     fn note_end(&mut self, topic: usize, data: &PartitionData<'_>) -> Result<(), ClientError> {
         let partition = data.partition_index;
-        let span = find(&mut self.spans, topic, partition).filter(|_| self.follows_truncations);
+        let span = find(&mut self.spans, &self.places, (topic, partition))
+            .filter(|_| self.follows_truncations);
         let Some(&mut span) = span else { return Ok(()) };
         let is_stable = self.cluster.reads_committed() && data.last_stable_offset >= 0;
         let seen =
@@ -380,7 +376,9 @@ impl Fetcher {
         if let Some(end) = end.filter(|end| *end < limit) {
             let last = limit.get() - 1;
             self.skip(topic, partition, &format!("offsets {end} to {last} were truncated unread"));
-            find(&mut self.spans, topic, partition).into_iter().for_each(|it| it.end = Some(end));
+            find(&mut self.spans, &self.places, (topic, partition))
+                .into_iter()
+                .for_each(|it| it.end = Some(end));
         }
         Ok(())
     }
@@ -388,7 +386,7 @@ impl Fetcher {
     /// Moves the position back to where the leader's log diverges from the one that was read.
     fn rewind(&mut self, topic: usize, data: &PartitionData<'_>) {
         let (partition, diverging) = (data.partition_index, &data.diverging_epoch);
-        let Some(span) = find(&mut self.spans, topic, partition) else { return };
+        let Some(span) = find(&mut self.spans, &self.places, (topic, partition)) else { return };
         let (history, from) =
             (self.histories.entry((topic, partition)).or_default(), span.position);
         let common = history.diverge(from, diverging.epoch, Offset::new(diverging.end_offset));
@@ -414,7 +412,9 @@ impl Fetcher {
         let start = self.look_up(topic, partition, OffsetAt::Start)?;
         let end = self.look_up(topic, partition, OffsetAt::End)?;
         let Some((start, end)) = start.zip(end) else { return Ok(()) };
-        let Some(span) = find(&mut self.spans, topic, partition) else { return Ok(()) };
+        let Some(span) = find(&mut self.spans, &self.places, (topic, partition)) else {
+            return Ok(());
+        };
         let from = span.position;
         if from < start {
             span.position = start;
@@ -491,10 +491,26 @@ impl Fetcher {
     }
 }
 
+/// The partitions of a response, each with the place of its topic among `topics`.
+pub(super) fn answered<'a, 't>(
+    response: &FetchResponse<'a>,
+    topics: impl Iterator<Item = (usize, &'t TopicInfo)>,
+) -> Vec<(usize, PartitionData<'a>)> {
+    // A response has either the id of a topic or its name.
+    let keys = topics.flat_map(|(at, it)| [((it.id, ""), at), ((Uuid::ZERO, &*it.name), at)]);
+    let places: BTreeMap<_, _> = keys.collect_tree();
+    let mut partitions = Vec::new();
+    for topic in response.responses {
+        if let Some(place) = places.get(&(topic.topic_id, topic.topic)) {
+            partitions.extend(topic.partitions.iter().map(|it| (*place, it)));
+        }
+    }
+    partitions
+}
+
 /// Returns the partition's leader epoch, or -1.
 fn leader_epoch(topic: &TopicInfo, partition: i32) -> i32 {
-    let found = topic.partitions.iter().find(|info| info.index == partition);
-    found.map_or(-1, |info| info.leader_epoch)
+    topic.partition(partition).map_or(-1, |info| info.leader_epoch)
 }
 
 /// Returns the wait time of each fetch in a poll of this many leaders. `is_busy` is true if the
@@ -506,33 +522,12 @@ pub(super) fn wait_among(leaders: usize, is_busy: bool, wait: Duration) -> Durat
     }
 }
 
-fn find(spans: &mut [Span], topic: usize, partition: i32) -> Option<&mut Span> {
-    spans.iter_mut().find(|span| (span.topic, span.partition) == (topic, partition))
-}
-
-/// Returns the timestamp of the first record at or after each offset, taken from its batch header.
-///
-/// Markers and aborted records are skipped. If no other record follows, the timestamp is in the far
-/// future. Partitions that cannot be read are omitted.
-///
-/// # Errors
-///
-/// Fails if a leader is unknown or does not respond.
-pub fn timestamps(
-    cluster: &mut Cluster,
-    topic: &TopicInfo,
-    positions: impl IntoIterator<Item = (i32, Offset)>,
-) -> Result<BTreeMap<i32, Timestamp>, ClientError> {
-    let (mut found, reads_committed) = (BTreeMap::new(), cluster.reads_committed());
-    for (partition, position) in positions {
-        let span = Span { topic: 0, partition, position, end: None };
-        // Only a `read_committed` fetch lists the aborted transactions.
-        cluster.set_read_committed(true);
-        let timestamp = first_timestamp(cluster, topic, span, !reads_committed);
-        cluster.set_read_committed(reads_committed);
-        found.extend(timestamp?.map(|timestamp| (partition, timestamp)));
-    }
-    Ok(found)
+fn find<'a>(
+    spans: &'a mut [Span],
+    places: &BTreeMap<IndexedPartition, usize>,
+    partition: IndexedPartition,
+) -> Option<&'a mut Span> {
+    Some(&mut spans[*places.get(&partition)?])
 }
 
 /// Returns the format of the messages at `position` if it is 0 or 1, from before Kafka 0.11.
@@ -571,40 +566,8 @@ pub fn header_at(
     Ok(BatchHeader::decode(data.and_then(|it| it.records).map_or(&[][..], |it| it.bytes())))
 }
 
-/// Returns the timestamp of the first data batch in `span`, skipping transaction markers and
-/// aborted batches. The first fetch reads a single batch, and each further fetch reads more. If the
-/// search runs out of fetches, returns the timestamp of the last skipped batch.
-fn first_timestamp(
-    cluster: &mut Cluster,
-    topic: &TopicInfo,
-    mut span: Span,
-    includes_open: bool,
-) -> Result<Option<Timestamp>, ClientError> {
-    let mut skipped = None;
-    for bytes_max in SEARCH_FETCH_BYTES {
-        let answer = fetch_now(cluster, topic, span, bytes_max)?;
-        let response: FetchResponse<'_> = answer.decode()?;
-        let data = response.responses.iter().flat_map(|topic| topic.partitions).next();
-        let Some(data) = data.filter(|data| data.error_code == 0) else { return Ok(None) };
-        let mut aborted = AbortedFilter::new(&data);
-        for batch in Batches::new(data.records.map_or(&[][..], |records| records.bytes())) {
-            let header = batch.header();
-            if !aborted.hides(header) && header.record_count > 0 {
-                return Ok(Some(header.first_timestamp()));
-            }
-            (span.position, skipped) = (header.next_offset(), Some(header.first_timestamp()));
-        }
-        let is_stable = span.position.get() < data.last_stable_offset;
-        if span.position.get() >= data.high_watermark || !is_stable && !includes_open {
-            return Ok(Some(NOT_WRITTEN_YET));
-        }
-        cluster.set_read_committed(is_stable);
-    }
-    Ok(skipped)
-}
-
 /// Sends a Fetch for the spans to a leader. With histories, the leader checks the epochs.
-fn send(
+pub(super) fn send(
     cluster: &mut Cluster,
     topics: &[TopicInfo],
     leader: i32,

@@ -1,17 +1,26 @@
 //! Describes groups. Each type of group has its own API for that.
 
-use super::groups::{Group, Member, NamedPartition, ask, named};
-use super::{ClientError, Cluster};
+use std::collections::BTreeMap;
+
+use super::coordinator::{ByKey, ask_about_groups, sole_group};
+use super::groups::{Group, Member, NAMES_UNTIL, NamedPartition, named};
+use super::{Answer, ClientError, Cluster};
 use crate::protocol::ErrorCode::{GroupIdNotFound, UnsupportedVersion};
-use crate::protocol::messages::consumer_group_describe::ConsumerGroupDescribeRequest;
+use crate::protocol::messages::consumer_group_describe::{
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
+};
 use crate::protocol::messages::consumer_protocol::ConsumerProtocolAssignment;
-use crate::protocol::messages::describe_groups::DescribeGroupsRequest;
-use crate::protocol::messages::share_group_describe::ShareGroupDescribeRequest;
+use crate::protocol::messages::describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
+use crate::protocol::messages::share_group_describe::{
+    ShareGroupDescribeRequest, ShareGroupDescribeResponse,
+};
 use crate::protocol::messages::streams_group_describe::{
-    StreamsGroupDescribeRequest, Subtopology, TaskIds,
+    StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, Subtopology, TaskIds,
 };
 use crate::protocol::{Array, Message as _};
-use crate::types::ColdSort as _;
+use crate::types::{ColdSort as _, CollectTree as _};
+
+type Descriptions = Result<ByKey<Group>, ClientError>;
 
 /// Returns the state and members of a group of any type.
 ///
@@ -19,32 +28,39 @@ use crate::types::ColdSort as _;
 ///
 /// Fails if the coordinator rejects the request or does not respond.
 pub fn describe(cluster: &mut Cluster, id: &str) -> Result<Group, ClientError> {
-    for describe in [consumer_group, streams_group, share_group] {
-        match describe(cluster, id) {
-            Err(error) if is_of_other_type(&error) => {}
-            described => return described,
+    describe_all(cluster, &[id]).map(sole_group)
+}
+
+/// Like [`describe`], for many groups.
+///
+/// # Errors
+///
+/// Fails if it fails for any group.
+pub fn describe_all(
+    cluster: &mut Cluster,
+    ids: &[&str],
+) -> Result<BTreeMap<String, Group>, ClientError> {
+    ask_about_groups(cluster, ids, |cluster, address, ids| {
+        let (mut found, mut rest) = (ByKey::new(), ids.to_vec());
+        for describe in [consumer_groups, streams_groups, share_groups] {
+            match describe(cluster, address, &rest) {
+                Err(error) if is_of_other_type(&error) => continue,
+                described => found.extend(described?),
+            }
+            found.retain(|_, it| !it.as_ref().is_err_and(is_of_other_type));
+            rest.retain(|id| !found.contains_key(*id));
+            if rest.is_empty() {
+                return Ok(found);
+            }
         }
-    }
-    let ids = [id];
-    let request =
-        DescribeGroupsRequest { groups: Array::new(&ids), include_authorized_operations: false };
-    ask(cluster, id, &request, |answer, response| {
-        let what = format!("group {id}");
-        let group = answer.sole(response.groups, |it| (it.error_code, it.error_message), &what)?;
-        let members = group.members.iter().map(|member| Member {
-            id: member.member_id.to_owned(),
-            instance_id: member.group_instance_id.map(str::to_owned),
-            client_id: member.client_id.to_owned(),
-            host: member.client_host.to_owned(),
-            partitions: assigned(member.member_assignment),
-        });
-        Ok(Group {
-            state: group.group_state.to_owned(),
-            assignor: group.protocol_data.to_owned(),
-            members: members.collect(),
-            is_share: false,
-        })
+        found.extend(classic_groups(cluster, address, &rest)?);
+        Ok(found)
     })
+}
+
+/// Describes a share group (KIP-932). Fails for a group of another type.
+pub(super) fn share_group(cluster: &mut Cluster, id: &str) -> Result<Group, ClientError> {
+    ask_about_groups(cluster, &[id], share_groups).map(sole_group)
 }
 
 /// Returns true if a request for one type of group failed because the group has another type, or
@@ -54,14 +70,41 @@ pub(super) fn is_of_other_type(error: &ClientError) -> bool {
         || matches!(error.code(), Some(GroupIdNotFound | UnsupportedVersion))
 }
 
-/// Describes a consumer group (KIP-848). Fails for a group of another type.
-fn consumer_group(cluster: &mut Cluster, id: &str) -> Result<Group, ClientError> {
-    let group_ids = Array::new(core::slice::from_ref(&id));
+fn result_of(
+    answer: &Answer,
+    id: &str,
+    error: (i16, Option<&str>),
+    group: Group,
+) -> (String, Result<Group, ClientError>) {
+    (id.to_owned(), answer.check_all([error], || format!("group {id}")).map(|()| group))
+}
+
+fn classic_groups(cluster: &mut Cluster, address: &str, ids: &[&str]) -> Descriptions {
+    let request =
+        DescribeGroupsRequest { groups: Array::new(ids), include_authorized_operations: false };
+    let answer = cluster.ask_at_most(address, NAMES_UNTIL, &request)?;
+    let groups = answer.decode::<DescribeGroupsResponse<'_>>()?.groups.iter().map(|it| {
+        let members = it.members.iter().map(|member| Member {
+            id: member.member_id.to_owned(),
+            instance_id: member.group_instance_id.map(str::to_owned),
+            client_id: member.client_id.to_owned(),
+            host: member.client_host.to_owned(),
+            partitions: assigned(member.member_assignment),
+        });
+        let (state, assignor) = (it.group_state.to_owned(), it.protocol_data.to_owned());
+        let group = Group { state, assignor, members: members.collect(), is_share: false };
+        result_of(&answer, it.group_id, (it.error_code, it.error_message), group)
+    });
+    Ok(groups.collect_tree())
+}
+
+/// The groups of KIP-848.
+fn consumer_groups(cluster: &mut Cluster, address: &str, ids: &[&str]) -> Descriptions {
+    let group_ids = Array::new(ids);
     let request = ConsumerGroupDescribeRequest { group_ids, include_authorized_operations: false };
-    ask(cluster, id, &request, |answer, response| {
-        let what = format!("group {id}");
-        let group = answer.sole(response.groups, |it| (it.error_code, it.error_message), &what)?;
-        let members = group.members.iter().map(|member| Member {
+    let answer = cluster.ask_at_most(address, NAMES_UNTIL, &request)?;
+    let groups = answer.decode::<ConsumerGroupDescribeResponse<'_>>()?.groups.iter().map(|it| {
+        let members = it.members.iter().map(|member| Member {
             id: member.member_id.to_owned(),
             instance_id: member.instance_id.map(str::to_owned),
             client_id: member.client_id.to_owned(),
@@ -70,48 +113,40 @@ fn consumer_group(cluster: &mut Cluster, id: &str) -> Result<Group, ClientError>
                 (it.topic_name, it.partitions)
             }),
         });
-        Ok(Group {
-            state: group.group_state.to_owned(),
-            assignor: group.assignor_name.to_owned(),
-            members: members.collect(),
-            is_share: false,
-        })
-    })
+        let (state, assignor) = (it.group_state.to_owned(), it.assignor_name.to_owned());
+        let group = Group { state, assignor, members: members.collect(), is_share: false };
+        result_of(&answer, it.group_id, (it.error_code, it.error_message), group)
+    });
+    Ok(groups.collect_tree())
 }
 
-/// Describes a streams group (KIP-1071). Fails for a group of another type.
-fn streams_group(cluster: &mut Cluster, id: &str) -> Result<Group, ClientError> {
-    let group_ids = Array::new(core::slice::from_ref(&id));
-    let request = StreamsGroupDescribeRequest { group_ids, ..Default::default() };
-    ask(cluster, id, &request, |answer, response| {
-        let what = format!("group {id}");
-        let group = answer.sole(response.groups, |it| (it.error_code, it.error_message), &what)?;
-        let topology = group.topology.and_then(|topology| topology.subtopologies);
-        let members = group.members.iter().map(|member| Member {
+/// The groups of KIP-1071.
+fn streams_groups(cluster: &mut Cluster, address: &str, ids: &[&str]) -> Descriptions {
+    let request = StreamsGroupDescribeRequest { group_ids: Array::new(ids), ..Default::default() };
+    let answer = cluster.ask_at_most(address, NAMES_UNTIL, &request)?;
+    let groups = answer.decode::<StreamsGroupDescribeResponse<'_>>()?.groups.iter().map(|it| {
+        let topology = it.topology.and_then(|topology| topology.subtopologies);
+        let members = it.members.iter().map(|member| Member {
             id: member.member_id.to_owned(),
             instance_id: member.instance_id.map(str::to_owned),
             client_id: member.client_id.to_owned(),
             host: member.client_host.to_owned(),
             partitions: partitions(member.assignment.active_tasks, topology.unwrap_or_default()),
         });
-        Ok(Group {
-            state: group.group_state.to_owned(),
-            // The response does not name the assignor, and `sticky` is the only one.
-            assignor: "sticky".to_owned(),
-            members: members.collect(),
-            is_share: false,
-        })
-    })
+        // The response does not name the assignor, and `sticky` is the only one.
+        let (state, assignor) = (it.group_state.to_owned(), "sticky".to_owned());
+        let group = Group { state, assignor, members: members.collect(), is_share: false };
+        result_of(&answer, it.group_id, (it.error_code, it.error_message), group)
+    });
+    Ok(groups.collect_tree())
 }
 
-/// Describes a share group (KIP-932). Fails for a group of another type.
-pub(super) fn share_group(cluster: &mut Cluster, id: &str) -> Result<Group, ClientError> {
-    let group_ids = Array::new(core::slice::from_ref(&id));
+fn share_groups(cluster: &mut Cluster, address: &str, ids: &[&str]) -> Descriptions {
+    let group_ids = Array::new(ids);
     let request = ShareGroupDescribeRequest { group_ids, include_authorized_operations: false };
-    ask(cluster, id, &request, |answer, response| {
-        let what = format!("group {id}");
-        let group = answer.sole(response.groups, |it| (it.error_code, it.error_message), &what)?;
-        let members = group.members.iter().map(|member| Member {
+    let answer = cluster.ask_at_most(address, NAMES_UNTIL, &request)?;
+    let groups = answer.decode::<ShareGroupDescribeResponse<'_>>()?.groups.iter().map(|it| {
+        let members = it.members.iter().map(|member| Member {
             id: member.member_id.to_owned(),
             instance_id: None,
             client_id: member.client_id.to_owned(),
@@ -120,13 +155,11 @@ pub(super) fn share_group(cluster: &mut Cluster, id: &str) -> Result<Group, Clie
                 (it.topic_name, it.partitions)
             }),
         });
-        Ok(Group {
-            state: group.group_state.to_owned(),
-            assignor: group.assignor_name.to_owned(),
-            members: members.collect(),
-            is_share: true,
-        })
-    })
+        let (state, assignor) = (it.group_state.to_owned(), it.assignor_name.to_owned());
+        let group = Group { state, assignor, members: members.collect(), is_share: true };
+        result_of(&answer, it.group_id, (it.error_code, it.error_message), group)
+    });
+    Ok(groups.collect_tree())
 }
 
 /// Returns the partitions that the tasks read. Task N reads partition N of each source topic of its

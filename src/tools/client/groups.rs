@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::coordinator::{Coordinated, find_coordinator};
-pub use super::group_description::describe;
+use super::coordinator::{Coordinated, ask_about_groups, find_coordinator, sole_group};
+pub use super::group_description::{describe, describe_all};
 use super::{ClientError, Cluster, grouped};
 use crate::protocol::ErrorCode::UnstableOffsetCommit;
 use crate::protocol::messages::delete_groups::DeleteGroupsRequest;
@@ -16,7 +16,7 @@ use crate::protocol::messages::offset_delete::{
 };
 use crate::protocol::messages::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
-    OffsetFetchResponse,
+    OffsetFetchResponse, OffsetFetchResponseGroup,
 };
 use crate::protocol::{Array, Request};
 use crate::types::{ColdSort as _, CollectTree as _, Offset};
@@ -25,7 +25,7 @@ use crate::types::{ColdSort as _, CollectTree as _, Offset};
 const EPOCH_MARK: &str = "millstream";
 
 /// Last version of the group APIs that identifies topics by name rather than by id.
-const NAMES_UNTIL: i16 = 9;
+pub(super) const NAMES_UNTIL: i16 = 9;
 
 /// A topic name and a partition index.
 pub type NamedPartition = (String, i32);
@@ -162,6 +162,19 @@ pub fn committed(
     fetch_offsets(cluster, id, false).map(without_epochs)
 }
 
+/// Like [`committed`], for many groups.
+///
+/// # Errors
+///
+/// Fails if it fails for any group.
+pub fn committed_by_group(
+    cluster: &mut Cluster,
+    ids: &[&str],
+) -> Result<BTreeMap<String, BTreeMap<NamedPartition, Offset>>, ClientError> {
+    let all = fetch_all_offsets(cluster, ids, false)?.into_iter();
+    Ok(all.map(|(id, offsets)| (id, without_epochs(offsets))).collect_tree())
+}
+
 fn without_epochs(
     offsets: BTreeMap<NamedPartition, EpochOffset>,
 ) -> BTreeMap<NamedPartition, Offset> {
@@ -175,16 +188,31 @@ pub(super) fn fetch_offsets(
     id: &str,
     require_stable: bool,
 ) -> Result<BTreeMap<NamedPartition, EpochOffset>, ClientError> {
-    let groups = [OffsetFetchRequestGroup { group_id: id, topics: None, ..Default::default() }];
-    let request = OffsetFetchRequest {
-        group_id: id,
-        topics: None,
-        groups: Array::new(&groups),
-        require_stable,
-    };
-    ask(cluster, id, &request, |answer, response| {
-        let pending = || answer.refused(offsets_failure(id), UnstableOffsetCommit.code(), None);
-        read_offsets(id, answer, &response)?.ok_or_else(pending)
+    fetch_all_offsets(cluster, &[id], require_stable).map(sole_group)
+}
+
+fn fetch_all_offsets(
+    cluster: &mut Cluster,
+    ids: &[&str],
+    require_stable: bool,
+) -> Result<BTreeMap<String, BTreeMap<NamedPartition, EpochOffset>>, ClientError> {
+    ask_about_groups(cluster, ids, |cluster, address, ids| {
+        let whole =
+            |group_id| OffsetFetchRequestGroup { group_id, topics: None, ..Default::default() };
+        let groups = Vec::from_iter(ids.iter().copied().map(whole));
+        let (group_id, groups) = (ids[0], Array::new(&groups));
+        let request = OffsetFetchRequest { group_id, topics: None, groups, require_stable };
+        let answer = cluster.ask_at_most(address, NAMES_UNTIL, &request)?;
+        let response: OffsetFetchResponse<'_> = answer.decode()?;
+        // A broker before Kafka 3.0 answers only for the first group.
+        let named = response.groups.iter().map(|it| (it.group_id, Some(it)));
+        let all = named.chain(response.groups.is_empty().then_some((group_id, None)));
+        let result = |(id, group)| {
+            let pending = || answer.refused(offsets_failure(id), UnstableOffsetCommit.code(), None);
+            let offsets = read_offsets(id, &answer, &response, group);
+            (id.to_owned(), offsets.and_then(|it| it.ok_or_else(pending)))
+        };
+        Ok(all.map(result).collect_tree())
     })
 }
 
@@ -217,7 +245,7 @@ pub fn stable_offsets<'a>(
         require_stable: true,
     };
     ask(cluster, id, &request, |answer, response| {
-        Ok(read_offsets(id, answer, &response)?.map(without_epochs))
+        Ok(read_offsets(id, answer, &response, response.groups.iter().next())?.map(without_epochs))
     })
 }
 
@@ -236,8 +264,8 @@ fn read_offsets(
     id: &str,
     answer: &super::Answer,
     response: &OffsetFetchResponse<'_>,
+    group: Option<OffsetFetchResponseGroup<'_>>,
 ) -> Result<Option<BTreeMap<NamedPartition, EpochOffset>>, ClientError> {
-    let group = response.groups.iter().next();
     let code = group.as_ref().map_or(response.error_code, |group| group.error_code);
     answer.check(code, || offsets_failure(id))?;
     let (mut committed, mut is_stable) = (BTreeMap::new(), true);

@@ -38,6 +38,7 @@ pub mod reassignments;
 mod relay;
 mod share_consumer;
 pub mod share_groups;
+mod timestamps;
 mod tls;
 pub mod transactions;
 mod transactor;
@@ -45,20 +46,22 @@ pub mod users;
 pub mod visibility;
 mod waiting;
 
-pub use self::cluster::{Cluster, OWN_ADDRESS, PartitionInfo, TopicInfo, shared_addresses};
+pub use self::cluster::{
+    Cluster, IndexedPartition, OWN_ADDRESS, PartitionInfo, TOPICS_PER_REQUEST, TopicInfo,
+    shared_addresses,
+};
 pub use self::connection::{Answer, Connection};
 pub use self::failure::ClientError;
-pub use self::fetcher::{
-    FetchLimits, Fetcher, Flow, Progress, Span, header_at, old_format, timestamps,
-};
+pub use self::fetcher::{FetchLimits, Fetcher, Flow, Progress, Span, header_at, old_format};
 pub use self::member::Member;
 pub use self::mismatch::speaks_tls;
 pub use self::notice::silence_notices;
-pub use self::offsets::{OffsetAt, offsets};
+pub use self::offsets::{OffsetAt, offsets, offsets_of_topics};
 pub use self::partitioner::Partitioner;
 pub use self::patience::Patience;
 pub use self::producer::{Acks, OutgoingRecord, Producer, ProducerOptions, Sent};
 pub use self::share_consumer::{SHARE_RECORDS, ShareConsumer, ShareDelivery, SharePoll};
+pub use self::timestamps::timestamps;
 pub use self::tls::{TlsSession, host_of, tls_failure};
 pub use self::transactor::TransactionOptions;
 pub use crate::load::grouped;

@@ -10,6 +10,7 @@ mod exit;
 mod gaps;
 mod groups;
 mod inspect;
+mod many;
 mod objectives;
 mod records;
 mod self_test;

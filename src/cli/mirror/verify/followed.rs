@@ -9,9 +9,9 @@ use super::super::logs::{LogBound, bounds, label, partitions_of, topics_by_name}
 use super::super::mirrored::{self, is_following};
 use crate::acl::Acl;
 use crate::cli::CliError;
-use crate::client::configs::{self, Resource};
+use crate::client::configs::{self, Resource, Setting};
 use crate::client::groups::{self, NamedPartition};
-use crate::client::{ClientError, Cluster, acls};
+use crate::client::{ClientError, Cluster, TOPICS_PER_REQUEST, acls};
 use crate::config::{MirrorSettings, MirrorState};
 use crate::insight::mirrors::MirrorStatus;
 use crate::mirror::catalog::{
@@ -34,6 +34,8 @@ pub(super) fn topic_differences(
     };
     let missing = originals.keys().filter(is_due).filter(|it| !copies.contains(*it));
     let mut found = Vec::from_iter(missing.map(|it| format!("{it}: the topic is not mirrored")));
+    let followed = status.topics.iter().filter(|it| is_following(it)).map(|it| &*it.name);
+    let followed = Vec::from_iter(followed.filter(|name| originals.contains_key(*name)));
     for topic in &status.topics {
         let Some(original) = originals.get(&topic.name) else { continue };
         let (there, here) = (original.partitions.len(), topic.partitions.len());
@@ -41,8 +43,14 @@ pub(super) fn topic_differences(
             (there > here)
                 .then(|| format!("{}: {there} partitions at the source, {here} here", topic.name)),
         );
-        if is_following(topic) {
-            found.extend(setting_differences(source, target, &topic.name)?);
+    }
+    for some in followed.chunks(TOPICS_PER_REQUEST) {
+        let mut there = configs::describe_topics(source, some)?;
+        let mut here = configs::describe_topics(target, some)?;
+        for topic in some {
+            let [there, here] =
+                [&mut there, &mut here].map(|it| it.remove(*topic).unwrap_or_default());
+            found.extend(setting_differences(topic, &there, &here)?);
         }
     }
     if mirror.copies_acls {
@@ -57,13 +65,11 @@ pub(super) fn topic_differences(
 }
 
 fn setting_differences(
-    source: &mut Cluster,
-    target: &mut Cluster,
     topic: &str,
+    there: &[Setting],
+    here: &[Setting],
 ) -> Result<Vec<String>, CliError> {
     let resource = Resource::Topic(topic.to_owned());
-    let (there, here) =
-        (configs::describe(source, &resource)?, configs::describe(target, &resource)?);
     let there = Vec::from_iter(there.iter().map(|it| SourceSetting {
         name: &it.name,
         value: it.value.as_deref(),

@@ -12,14 +12,14 @@ use clap::Args;
 
 use self::comparison::{SOURCE, TARGET};
 use self::followed::{AwaitedOffsets, topic_differences};
-use self::records::TopicReader;
+use self::records::{PARTITIONS_MAX, TopicTraits, TopicsReader};
 use super::logs::topics_by_name;
 use super::{MirrorScope, mirrored};
 use crate::cli::failure::conclude;
 use crate::cli::json::Json;
 use crate::cli::output::{Progress, print, print_json};
 use crate::cli::{CliError, ReportArgs, units};
-use crate::client::{ClientError, Cluster, configs};
+use crate::client::{ClientError, Cluster, TopicInfo, configs};
 use crate::config::MirrorState;
 use crate::insight::mirrors::MirrorStatus;
 use crate::protocol::ErrorCode;
@@ -99,6 +99,7 @@ fn compare_records(
 ) -> Result<(), ClientError> {
     let (mut originals, mut progress) = (topics_by_name(&mut clusters[SOURCE])?, Progress::new());
     let has_any = status.topics.iter().any(|it| originals.contains_key(&it.name));
+    let (mut due, mut partitions) = (Vec::new(), 0);
     for (done, topic) in status.topics.iter().enumerate() {
         progress.show("topics", done, status.topics.len());
         let (name, id) = (&topic.name, topic.mirror.source_topic);
@@ -114,21 +115,44 @@ fn compare_records(
         if is_recreated && !topic.is_switched() {
             findings.differences.push(format!("{name}: the source's topic was created again"));
         }
-        let topics = [original, clusters[TARGET].topic(name, false)?];
-        let policy =
-            configs::topic_values(&mut clusters[TARGET], &topics[TARGET..], "cleanup.policy")?;
-        let is_compacted = policy.values().any(|it| it.contains("compact"));
-        let mut reader = TopicReader {
-            clusters,
-            topics,
-            is_compacted,
-            is_switched: topic.is_switched(),
-            is_recreated,
-            seed: RandomState::new(),
-        };
-        match reader.compare(findings) {
+        if partitions + original.partitions.len() > PARTITIONS_MAX {
+            compare_topics(clusters, core::mem::take(&mut due), findings)?;
+            partitions = 0;
+        }
+        partitions += original.partitions.len();
+        let is_switched = topic.is_switched();
+        due.push((original, TopicTraits { is_compacted: false, is_switched, is_recreated }));
+    }
+    compare_topics(clusters, due, findings)
+}
+
+/// Compares one topic, or several that are read together.
+fn compare_topics(
+    clusters: &mut [Cluster; 2],
+    topics: Vec<(TopicInfo, TopicTraits)>,
+    findings: &mut VerifyFindings,
+) -> Result<(), ClientError> {
+    if topics.is_empty() {
+        return Ok(());
+    }
+    let (mut originals, mut traits): (Vec<_>, Vec<_>) = topics.into_iter().unzip();
+    let target = &mut clusters[TARGET];
+    let copies = target.topics_named(&Vec::from_iter(originals.iter().map(|it| &*it.name)))?;
+    let mut copies = copies.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let policies = configs::topic_values(target, &copies, "cleanup.policy")?;
+    for (copy, traits) in copies.iter().zip(&mut traits) {
+        traits.is_compacted = policies.get(&copy.name).is_some_and(|it| it.contains("compact"));
+    }
+    // After a failure, each topic is read alone, so that one cannot hide the others' differences.
+    let mut due = Vec::from_iter(core::iter::once(0..copies.len()));
+    while let Some(range) = due.pop() {
+        let topics = [&mut originals[range.clone()], &mut copies[range.clone()]];
+        let (traits, seed) = (&traits[range.clone()], RandomState::new());
+        match (TopicsReader { clusters, topics, traits, seed }).compare(findings) {
+            Ok(()) => {}
             Err(error @ ClientError::TimedOut { .. }) => return Err(error),
-            result => findings.doubts.extend(result.err().map(|it| format!("{name}: {it}"))),
+            Err(_) if range.len() > 1 => due.extend(range.rev().map(|at| at..at + 1)),
+            Err(error) => findings.doubts.push(format!("{}: {error}", copies[range.start].name)),
         }
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Reads a topic's records from both sides, in step.
+//! Reads the records of some topics from both sides, in step.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -7,27 +7,36 @@ use std::time::Instant;
 
 use super::comparison::{PartitionComparison, RecordDigest, SOURCE, TARGET};
 use super::{RECHECK_PAUSE, VerifyFindings};
-use crate::client::{ClientError, Cluster, Fetcher, Flow, OffsetAt, Span, TopicInfo, offsets};
+use crate::client::{
+    ClientError, Cluster, Fetcher, Flow, IndexedPartition, OffsetAt, Span, TopicInfo,
+    offsets_of_topics,
+};
 use crate::types::Offset;
 
 /// Limit on the partitions whose keys and waiting records are in memory together.
-const PARTITIONS_MAX: usize = 32;
+pub(super) const PARTITIONS_MAX: usize = 32;
 /// Leaves time for a read from tiered storage.
 const FETCH_WAIT: Duration = Duration::from_secs(1);
 /// The time in which a running copy gets the markers that the source has.
 const MARKER_WAIT: Duration = Duration::from_secs(3);
 
 /// An offset of each side, by partition.
-type OffsetPairs = BTreeMap<i32, [Offset; 2]>;
+type OffsetPairs = BTreeMap<IndexedPartition, [Offset; 2]>;
 
-pub(super) struct TopicReader<'a> {
-    pub(super) clusters: &'a mut [Cluster; 2],
-    pub(super) topics: [TopicInfo; 2],
+#[derive(Clone, Copy, Debug)]
+pub(super) struct TopicTraits {
     pub(super) is_compacted: bool,
     /// A switched topic has its own retention and its own producers.
     pub(super) is_switched: bool,
     /// Set if the source's topic is not the one that was copied.
     pub(super) is_recreated: bool,
+}
+
+pub(super) struct TopicsReader<'a> {
+    pub(super) clusters: &'a mut [Cluster; 2],
+    /// The same topics of each side.
+    pub(super) topics: [&'a mut [TopicInfo]; 2],
+    pub(super) traits: &'a [TopicTraits],
     pub(super) seed: RandomState,
 }
 
@@ -36,20 +45,25 @@ fn for_both_sides(all: &OffsetPairs, pick: fn(Offset, Offset) -> Offset) -> Offs
     all.iter().map(|(index, [one, other])| (*index, [pick(*one, *other); 2])).collect()
 }
 
-impl TopicReader<'_> {
+impl TopicsReader<'_> {
     fn set_read_committed(&mut self, is_set: bool) {
         self.clusters.iter_mut().for_each(|it| it.set_read_committed(is_set));
     }
 
     /// Asks the target first, so that a healthy copy is never ahead.
-    fn offsets(&mut self, partitions: &[i32], at: OffsetAt) -> Result<OffsetPairs, ClientError> {
+    fn offsets(
+        &mut self,
+        partitions: &[IndexedPartition],
+        at: OffsetAt,
+    ) -> Result<OffsetPairs, ClientError> {
         let mut pairs = OffsetPairs::new();
         for side in [TARGET, SOURCE] {
             let cluster = &mut self.clusters[side];
             let found =
-                offsets(cluster, &mut self.topics[side], partitions, at, cluster.patience())?;
+                offsets_of_topics(cluster, self.topics[side], partitions, at, cluster.patience())?;
             for index in partitions {
-                let missing = || ClientError::Invalid(format!("partition {index} has no offsets"));
+                let missing =
+                    || ClientError::Invalid(format!("partition {} has no offsets", index.1));
                 pairs.entry(*index).or_default()[side] =
                     *found.get(index).filter(|it| it.get() >= 0).ok_or_else(missing)?;
             }
@@ -62,28 +76,25 @@ impl TopicReader<'_> {
         &mut self,
         side: usize,
         spans: Vec<Span>,
-        mut take: impl FnMut(i32, RecordDigest),
+        mut take: impl FnMut(IndexedPartition, RecordDigest),
     ) -> Result<Vec<Span>, ClientError> {
         let spare = self.clusters[side].apart();
         let (patience, timeout) = (spare.patience(), spare.timeout());
         let cluster = core::mem::replace(&mut self.clusters[side], spare);
-        let mut fetcher =
-            Fetcher::new(cluster, vec![self.topics[side].clone()], spans.clone(), timeout);
+        let mut fetcher = Fetcher::new(cluster, self.topics[side].to_vec(), spans.clone(), timeout);
         while fetcher.spans().iter().all(|it| spans.contains(it)) {
             patience.left().ok_or_else(|| {
                 ClientError::Invalid("a broker returns no records before its end".to_owned())
             })?;
             fetcher.poll_with_headers(FETCH_WAIT, |span, header, record| {
-                take(span.partition, RecordDigest::of(header, record, &self.seed));
+                take((span.topic, span.partition), RecordDigest::of(header, record, &self.seed));
                 Flow::More
             })?;
         }
         let reached = fetcher.spans().to_vec();
         self.clusters[side] = fetcher.into_cluster();
-        match reached
-            .iter()
-            .all(|new| spans.iter().any(|it| (it.partition, it.end) == (new.partition, new.end)))
-        {
+        let aim = |it: &Span| (it.topic, it.partition, it.end);
+        match reached.iter().all(|new| spans.iter().any(|it| aim(it) == aim(new))) {
             true => Ok(reached),
             false => Err(ClientError::Invalid("a log was truncated while it was read".to_owned())),
         }
@@ -93,10 +104,11 @@ impl TopicReader<'_> {
     fn read(
         &mut self,
         (mut positions, ends): (OffsetPairs, &OffsetPairs),
-        comparisons: &mut BTreeMap<i32, PartitionComparison>,
+        comparisons: &mut BTreeMap<IndexedPartition, PartitionComparison>,
         take: fn(&mut PartitionComparison, usize, RecordDigest),
     ) -> Result<(), ClientError> {
-        let is_open = |index: &i32, at: &[Offset; 2], side: usize| at[side] < ends[index][side];
+        let is_open =
+            |index: &IndexedPartition, at: &[Offset; 2], side: usize| at[side] < ends[index][side];
         while positions
             .iter()
             .any(|(index, at)| is_open(index, at, SOURCE) || is_open(index, at, TARGET))
@@ -107,8 +119,8 @@ impl TopicReader<'_> {
                         && (at[side] <= at[other] || !is_open(index, at, other))
                 });
                 let spans = Vec::from_iter(due.map(|(index, at)| Span {
-                    topic: 0,
-                    partition: *index,
+                    topic: index.0,
+                    partition: index.1,
                     position: at[side],
                     end: Some(ends[index][side]),
                 }));
@@ -118,12 +130,10 @@ impl TopicReader<'_> {
                 for span in self.fetch(side, spans, |index, it| {
                     take(comparisons.entry(index).or_default(), side, it)
                 })? {
-                    let at = positions.entry(span.partition).or_default();
+                    let index = (span.topic, span.partition);
+                    let at = positions.entry(index).or_default();
                     at[side] = span.position;
-                    comparisons
-                        .entry(span.partition)
-                        .or_default()
-                        .advance(at[side].min(at[other]).get());
+                    comparisons.entry(index).or_default().advance(at[side].min(at[other]).get());
                 }
             }
         }
@@ -131,15 +141,16 @@ impl TopicReader<'_> {
     }
 
     pub(super) fn compare(&mut self, findings: &mut VerifyFindings) -> Result<(), ClientError> {
-        let common =
-            self.topics[TARGET].partitions.iter().take(self.topics[SOURCE].partitions.len());
-        let common = Vec::from_iter(common.map(|it| it.index));
+        let pairs = self.topics[SOURCE].iter().zip(self.topics[TARGET].iter()).enumerate();
+        let common = Vec::from_iter(pairs.flat_map(|(at, (original, copy))| {
+            copy.partitions.iter().take(original.partitions.len()).map(move |it| (at, it.index))
+        }));
         common.chunks(PARTITIONS_MAX).try_for_each(|some| self.compare_some(some, findings))
     }
 
     fn compare_some(
         &mut self,
-        partitions: &[i32],
+        partitions: &[IndexedPartition],
         findings: &mut VerifyFindings,
     ) -> Result<(), ClientError> {
         self.set_read_committed(false);
@@ -151,7 +162,9 @@ impl TopicReader<'_> {
         let unended = self.await_markers(&mut stable, &ends)?;
         let unstable = self.compare_unstable(&starts, &stable, &ends)?;
         let mut comparisons = BTreeMap::from_iter(
-            partitions.iter().map(|it| (*it, PartitionComparison::new(self.is_compacted))),
+            partitions
+                .iter()
+                .map(|it| (*it, PartitionComparison::new(self.traits[it.0].is_compacted))),
         );
         let mut common_ends = for_both_sides(&stable, Offset::min);
         self.read(
@@ -170,7 +183,8 @@ impl TopicReader<'_> {
         }
         let later_starts = for_both_sides(&self.offsets(partitions, OffsetAt::Start)?, Offset::max);
         for index in partitions {
-            let name = format!("{}-{index}", self.topics[TARGET].name);
+            let name = format!("{}-{}", self.topics[TARGET][index.0].name, index.1);
+            let traits = self.traits[index.0];
             findings.partitions += 1;
             for comparison in [&comparisons, &unstable].iter().filter_map(|it| it.get(index)) {
                 findings.records += comparison.equal;
@@ -182,7 +196,7 @@ impl TopicReader<'_> {
                     findings.differences.extend(range.map(text));
                 }
             }
-            self.judge_bounds(&name, starts[index], ends[index], findings);
+            traits.judge_bounds(&name, starts[index], ends[index], findings);
             let ([open, open_here], [source_end, end]) = (stable[index], ends[index]);
             let first_left_out = open.min(open_here).max(later_starts[index][SOURCE]);
             if unended.contains(index) {
@@ -190,10 +204,10 @@ impl TopicReader<'_> {
                     "{name}: the source has ended the transaction at offset {open_here}, but the copy \
                      lacks its marker"
                 ));
-            } else if self.is_switched && self.is_compacted && open < source_end {
+            } else if traits.is_switched && traits.is_compacted && open < source_end {
                 let doubt = format!("{name}: the source has an open transaction at offset {open}");
                 findings.doubts.push(doubt);
-            } else if self.is_compacted
+            } else if traits.is_compacted
                 && first_left_out < open.max(open_here).min(source_end).min(end)
             {
                 findings.doubts.push(format!(
@@ -211,11 +225,12 @@ impl TopicReader<'_> {
         &mut self,
         stable: &mut OffsetPairs,
         ends: &OffsetPairs,
-    ) -> Result<Vec<i32>, ClientError> {
-        let lacks_marker = |index: &i32, stable: &OffsetPairs| {
+    ) -> Result<Vec<IndexedPartition>, ClientError> {
+        let lacks_marker = |index: &IndexedPartition, stable: &OffsetPairs| {
             stable[index][TARGET] < stable[index][SOURCE].min(ends[index][TARGET])
         };
-        let waiting = stable.keys().filter(|it| !self.is_switched && lacks_marker(it, stable));
+        let waiting =
+            stable.keys().filter(|it| !self.traits[it.0].is_switched && lacks_marker(it, stable));
         let (mut waiting, mut unended) = (Vec::from_iter(waiting.copied()), Vec::new());
         let (until, mut first_ends) = (Instant::now() + MARKER_WAIT, None);
         while !waiting.is_empty() && Instant::now() < until {
@@ -247,11 +262,12 @@ impl TopicReader<'_> {
         starts: &OffsetPairs,
         stable: &OffsetPairs,
         ends: &OffsetPairs,
-    ) -> Result<BTreeMap<i32, PartitionComparison>, ClientError> {
-        let mut positions =
-            for_both_sides(stable, if self.is_compacted { Offset::max } else { Offset::min });
+    ) -> Result<BTreeMap<IndexedPartition, PartitionComparison>, ClientError> {
+        let mut positions = stable.clone();
         for (index, pair) in &mut positions {
-            *pair = [pair[SOURCE].max(starts[index][SOURCE]).max(starts[index][TARGET]); 2];
+            let pick = if self.traits[index.0].is_compacted { Offset::max } else { Offset::min };
+            let first = pick(pair[SOURCE], pair[TARGET]);
+            *pair = [first.max(starts[index][SOURCE]).max(starts[index][TARGET]); 2];
         }
         let (mut comparisons, ends) = (BTreeMap::new(), for_both_sides(ends, Offset::min));
         self.set_read_committed(false);
@@ -259,9 +275,11 @@ impl TopicReader<'_> {
         self.set_read_committed(true);
         Ok(comparisons)
     }
+}
 
+impl TopicTraits {
     fn judge_bounds(
-        &self,
+        self,
         name: &str,
         [source_start, start]: [Offset; 2],
         [source_end, end]: [Offset; 2],
