@@ -145,6 +145,7 @@ def hung_node_names_successors(cluster):
     hung = next(node for node in disks if node is not cluster.controller())
     others = [node.id for node in disks if node is not hung]
     admin.create(cluster, "events", [[hung.id, *others]])
+    admin.configure(cluster, admin.BROKER, hung.id, {"replica.slow.give.way.enable": "true"})
     await_open(cluster)
 
     def refusal():
@@ -157,7 +158,7 @@ def hung_node_names_successors(cluster):
         expect("the producer's error", answer.error_code, codes.NOT_LEADER_OR_FOLLOWER)
         expect("the leader in Metadata", cluster.partitions(hung, "events")["events", 0].leader_id, successor)
         fetched = admin.fetch(hung, "events", admin.fetch(hung, "events").high_watermark)
-        expect("the successor for a consumer", fetched.current_leader.leader_id, successor)
+        expect("the error of a consumer at the end", fetched.error_code, codes.NOT_LEADER_OR_FOLLOWER)
         cluster.wait("the successor", lambda: admin.offer(cluster[successor], "events", "last").error_code == 0)
     cluster.settle()
     return compare_replicas(cluster)
