@@ -393,6 +393,12 @@ impl Partitions<'_> {
         if !leadership.has_follower(follower.node) {
             return Err(AskError::UnknownLeaderEpoch);
         }
+        // The successor's fetch may still have the earlier epoch. It leads once that is refused.
+        if leadership.is_replaced
+            && leadership.has_yielded_to(follower.node, partition.settings.is_internal)
+        {
+            return Err(AskError::NotHere);
+        }
         let broker_epoch =
             self.view.image.brokers.get(&follower.node).ok_or(AskError::NotHere)?.epoch;
         let may_omit_epoch = || {

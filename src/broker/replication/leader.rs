@@ -161,7 +161,7 @@ pub struct Leadership {
     hands_over_from: Instant,
     is_stranded: bool,
     /// The controller has elected a successor, which the image does not show yet.
-    is_replaced: bool,
+    pub is_replaced: bool,
     disk: DiskCondition,
     /// The appends that are refused for a handover from a slow disk, and when that began.
     drain: Option<(HandoverBar, Instant)>,

@@ -78,6 +78,7 @@ pub(in crate::shard) fn take_successors(
         if service.at(now, view).with_leadership(id, |it, _| it.replace_in(epoch)) == Some(true) {
             let store = service.store_mut();
             store.dismiss_clients(store.slot(id).expect("it is led"), now);
+            service.leading_mut().wake_followers(id);
         }
     }
 }
