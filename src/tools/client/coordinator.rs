@@ -80,17 +80,22 @@ pub(super) fn ask_about_groups<T>(
     ask: impl Fn(&mut Cluster, &str, &[&str]) -> Result<ByKey<T>, ClientError>,
 ) -> Result<BTreeMap<String, T>, ClientError> {
     let mut found = BTreeMap::new();
+    let attempt = |cluster: &mut Cluster, found: &mut BTreeMap<String, T>, ids: &[&str]| {
+        let mut addresses = BTreeMap::new();
+        let missing = Vec::from_iter(ids.iter().copied().filter(|it| !found.contains_key(*it)));
+        complete(&mut addresses, &missing, |ids| find_coordinators(cluster, GROUP, ids))?;
+        let by_address = grouped(missing.iter().map(|id| (&addresses[*id].1, *id)));
+        by_address.iter().try_for_each(|(to, ids)| complete(found, ids, |it| ask(cluster, to, it)))
+    };
     for some in ids.chunks(GROUPS_PER_REQUEST) {
-        cluster.through_failover(|cluster| {
-            let mut addresses = BTreeMap::new();
-            let missing =
-                Vec::from_iter(some.iter().copied().filter(|it| !found.contains_key(*it)));
-            complete(&mut addresses, &missing, |ids| find_coordinators(cluster, GROUP, ids))?;
-            for (address, ids) in grouped(missing.iter().map(|id| (&addresses[*id].1, *id))) {
-                complete(&mut found, &ids, |ids| ask(cluster, address, ids))?;
-            }
-            Ok(())
-        })?;
+        while some.iter().any(|id| !found.contains_key(*id)) {
+            let before = found.len();
+            // After some progress, the time limit begins anew.
+            cluster.through_failover(|cluster| match attempt(cluster, &mut found, some) {
+                Err(_) if found.len() > before => Ok(()),
+                result => result,
+            })?;
+        }
     }
     Ok(found)
 }

@@ -72,7 +72,7 @@ pub fn offsets_of_topics(
     loop {
         let missing = partitions.iter().filter(|partition| !found.contains_key(*partition));
         let by_leader = grouped(missing.map(|it| (topics[it.0].leader(it.1), *it)));
-        let mut failure = None;
+        let (before, mut failure) = (found.len(), None);
         for (leader, led) in by_leader {
             let mut requests = led.chunks(PARTITIONS_PER_REQUEST);
             let asked =
@@ -85,6 +85,9 @@ pub fn offsets_of_topics(
             }
         }
         let Some(error) = failure else { break };
+        if found.len() > before {
+            patience.progressed();
+        }
         patience.after(error)?;
         cluster.refresh_all(topics);
     }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::fetcher::{answered, send};
 use super::{ClientError, Cluster, FetchLimits, IndexedPartition, Span, TopicInfo, grouped};
 use crate::load::AbortedFilter;
-use crate::protocol::ErrorCode;
+use crate::protocol::ErrorCode::{self, KafkaStorageError, OffsetOutOfRange};
 use crate::protocol::messages::fetch::{FetchResponse, PartitionData};
 use crate::record::Batches;
 use crate::types::{CollectTree as _, Offset, Timestamp};
@@ -71,7 +71,8 @@ impl TimestampSearch {
             }
         }
         let has_open = self.position.get() >= data.last_stable_offset;
-        if data.error_code == ErrorCode::OffsetOutOfRange.code() {
+        // A deleted or tiered offset may fail while later ones are readable.
+        if let Some(OffsetOutOfRange | KafkaStorageError) = ErrorCode::from_code(data.error_code) {
             self.settle(asked.plus(1), None);
         } else if data.error_code != 0 {
             self.wanted.clear();
@@ -141,10 +142,32 @@ fn search(
                     let search = searches.get_mut(&id).expect("it has made the span");
                     match all.get(&id) {
                         Some(data) => search.take(data, at == 0, includes_open),
+                        // Kafka throttles a fetch by an empty response, and delays the next one.
+                        None if response.throttle_time_ms > 0 && search.fetches < FETCHES_MAX => {
+                            search.fetches += 1
+                        }
                         None => search.wanted.clear(),
                     }
                 }
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreadable_offset_leaves_the_later_ones_to_be_searched() {
+        for (error, left) in
+            [(KafkaStorageError, 1), (OffsetOutOfRange, 1), (ErrorCode::NotLeaderOrFollower, 0)]
+        {
+            let mut search = TimestampSearch::new(vec![Offset::new(90), Offset::new(5)]);
+            let data = PartitionData { error_code: error.code(), ..Default::default() };
+            search.take(&data, true, true);
+            assert_eq!((search.wanted.len(), search.found.len()), (left, 0), "{error:?}");
+            assert!(left == 0 || search.position == Offset::new(90));
         }
     }
 }
