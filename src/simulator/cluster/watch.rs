@@ -198,7 +198,14 @@ impl ClusterWorld<'_> {
             node.is_serving() && node.has_sound_disks() && !node.is_transferring(id)
         };
         if only.is_none() {
-            let members = state.disk_quorum.iter().filter_map(|it| node_index(*it));
+            // A member whose directory is absent reports no log, whatever its node has elsewhere.
+            let image = self.model.image();
+            let has_disk = |id: &&NodeId| {
+                let broker = image.as_ref().and_then(|it| it.brokers.get(id));
+                broker.is_none_or(|it| it.has_online_directory(state.directory_of(**id)))
+            };
+            let members =
+                state.disk_quorum.iter().filter(has_disk).filter_map(|it| node_index(*it));
             let members = members.filter(|it| Some(*it) != self.seen.unknown_loss);
             let running = members.map(|it| &self.nodes[it]).filter(|it| is_visible(it));
             let (count, running) = (state.disk_quorum.len(), running.map(|it| it.replica(id)));
