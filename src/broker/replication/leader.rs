@@ -250,7 +250,7 @@ impl Leadership {
         self.drain = None;
     }
 
-    /// Strands the leader for good if `epoch` is a later one. Returns whether it is.
+    /// Strands the leader for good if `epoch` is later than its own. Returns whether it is replaced.
     pub fn replace_in(&mut self, epoch: LeaderEpoch) -> bool {
         self.is_replaced |= epoch > self.epoch;
         self.is_replaced

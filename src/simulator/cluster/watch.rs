@@ -198,7 +198,7 @@ impl ClusterWorld<'_> {
             node.is_serving() && node.has_sound_disks() && !node.is_transferring(id)
         };
         if only.is_none() {
-            // A member whose directory is absent reports no log, whatever its node has elsewhere.
+            // The controller ignores the log of a member whose assigned directory is offline.
             let image = self.model.image();
             let has_disk = |id: &&NodeId| {
                 let broker = image.as_ref().and_then(|it| it.brokers.get(id));

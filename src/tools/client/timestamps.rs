@@ -55,7 +55,7 @@ impl TimestampSearch {
         }
     }
 
-    /// Only the first partition of a fetch is sure to get a batch, whatever its size.
+    /// A broker returns a batch above the byte limit only for the first partition of a fetch.
     fn take(&mut self, data: &PartitionData<'_>, is_first: bool, includes_open: bool) {
         let asked = self.position;
         self.bytes = (self.bytes * 4).min(PARTITION_BYTES_MAX);
